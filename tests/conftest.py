@@ -2,18 +2,21 @@
 
 import gc
 import itertools
+import os
 import uuid
 from collections.abc import Callable, Iterator
 
 import pytest
 
 from clients import skips
-from support import harness
+from support import hardware, harness
 from support.clusters import Cluster
 from support.harness import SMALL_JOURNAL, Broker
 from support.nodes import Node
 from support.serving import ADOPTED, BrokerFactory, adopt_all, must_stop, new_cluster, scratch, serve
 from support.tools import require_tool
+
+HARDWARE = os.environ.get("CHRONIK_HARDWARE", "0")
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -31,6 +34,17 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
         if foreign and item.get_closest_marker("chronik_only"):
             item.add_marker(pytest.mark.skip(reason=skips.OTHER_SERVER))
+
+
+def pytest_report_header() -> str:
+    return f"CHRONIK_HARDWARE={HARDWARE}"
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """A test draws the same hardware whichever others run. What is measured is measured on this machine's."""
+    is_own = HARDWARE == "own" or item.get_closest_marker("alone") or item.get_closest_marker("own_hardware")
+    hardware.draw_from(None if is_own else f"{HARDWARE} {item.path.name} {item.name.partition('@')[0]}")
 
 
 @pytest.hookimpl(wrapper=True)

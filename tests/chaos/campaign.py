@@ -21,12 +21,13 @@ from chaos.load import COMMANDS, PARTITIONS, TOPIC, Load
 from chaos.machines import make_machines
 from chaos.report import Outcome, table
 from chaos.stage import Stage
-from support import deadline
+from support import deadline, hardware
 from support.clusters import Cluster
 from support.metrics import scrape
 from support.nodes import Node
 
 SHORT = ["kill", "cut-from-peers", "cut-one-link", "failing-disk", "power-cut-of-all", "corrupt-segment"]
+SHORT += ["hanging-disk", "wrong-clock"]
 # How long a fault lasts, in seconds. A session of a broker is 3.
 LASTS_S = {"short": (3.0, 4.0), "long": (0.5, 12.0)}
 ELECTED = re.compile(r"is the controller in term (\d+)")
@@ -39,6 +40,7 @@ POLL_INTERVAL_S = 0.05
 def main() -> None:
     options = parse()
     deadline.POLL_INTERVAL_S = POLL_INTERVAL_S
+    hardware.draw_from(str(options.seed))
     root = Path(tempfile.mkdtemp(prefix="chaos-"))
     cluster = Cluster(make_machines(root))
     outcomes: list[Outcome] = []
@@ -63,7 +65,7 @@ def parse() -> argparse.Namespace:
     parser = argparse.ArgumentParser("tests/chaos", description="Three nodes under faults of every kind.")
     parser.add_argument("profile", choices=LASTS_S, help="short: each of a few faults once; long: all, again and again")
     parser.add_argument("--minutes", type=float, default=120, help="of the long profile")
-    parser.add_argument("--seed", type=int, default=1, help="chooses the order of faults, their victims and lengths")
+    parser.add_argument("--seed", type=int, default=1, help="chooses hardware, faults, victims and lengths")
     parser.add_argument("--rate", type=int, help="records a second of each of the two producers: 100, 20 with features")
     parser.add_argument("--faults", type=lambda names: names.split(","), help=f"some of {','.join(FAULTS)}")
     parser.add_argument(

@@ -14,9 +14,10 @@ from confluent_kafka import TopicPartition
 from chaos.load import TOPIC, Load
 from chaos.machines import Machine, dropping, narrowed
 from support.batches import BATCH_PREFIX
+from support.clocks import DAY_S, set_clock
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
-from support.disks import stand_still, write_back_some
+from support.disks import frozen, stand_still, write_back_some
 from support.injecting import SYNCS, WRITES, FailingCalls, SlowCalls
 from support.reading import messages
 
@@ -144,6 +145,24 @@ def failing_disk(strike: Strike) -> None:
         wait_until("a failed write", PATIENCE_S, calls.happened)
         strike.outlast()
     strike.victim.kill9()
+
+
+@fault
+def hanging_disk(strike: Strike) -> None:
+    with frozen(strike.victim.disk):
+        strike.outlast()
+
+
+@fault
+def wrong_clock(strike: Strike) -> None:
+    """Further than the retention of any topic. The node starts with it, or its clock leaps."""
+    victim = strike.victim
+    set_clock(victim, strike.chance.choice((30, 30, -30)) * DAY_S)
+    if strike.chance.random() < 0.5:
+        victim.restart()
+    strike.cluster.wait_healed(TOPIC)
+    strike.outlast()
+    set_clock(victim, 0)
 
 
 @fault

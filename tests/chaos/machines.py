@@ -5,6 +5,7 @@ import subprocess
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from support.clocks import make_adjustable
 from support.disks import HARSH, LoopDisk
 from support.harness import die_with_parent
 from support.nodes import Node
@@ -13,6 +14,7 @@ DISK_BYTES = 2 << 30
 PROPERTIES = {
     "chronik.journal.bytes": str(32 << 20),
     "replica.lag.time.max.ms": "5000",
+    "log.retention.check.interval.ms": "1000",
     "offsets.topic.num.partitions": "3",
     "group.initial.rebalance.delay.ms": "0",
 }
@@ -29,6 +31,7 @@ class Machine(Node):
         self.disk = LoopDisk(root, DISK_BYTES, HARSH)
         assert self.disk.mount(), "a loop mount is not permitted here"
         self.data_dir = self.disk.path / "data"
+        make_adjustable(self)
         # Keeps the namespace while the server is down. Its line says that the namespace is there.
         keeper = ["unshare", "--net", "sh", "-c", "echo; exec sleep infinity"]
         self._keeper = subprocess.Popen(keeper, stdout=subprocess.PIPE, preexec_fn=die_with_parent)

@@ -2,11 +2,8 @@
 
 import contextlib
 import itertools
-import json
 import random
 import struct
-import subprocess
-from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaException
@@ -18,7 +15,6 @@ from support.clusters import Cluster
 from support.deadline import PATIENCE_S
 from support.harness import HOST, free_port
 from support.nodes import Node
-from support.tools import require_tool
 from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
@@ -110,25 +106,3 @@ def test_garbage_on_the_ports_for_peers_closes_that_connection_only(cluster: Clu
     for node in cluster.nodes:
         node.wait_for_line(f"from {HOST} to the raft listener", "HTTP")
     writer.check()
-
-
-def test_leaders_fail_over_between_nodes_whose_clocks_leap(cluster: Cluster, tmp_path, monkeypatch):
-    library, source = tmp_path / "leap.so", Path(__file__).with_name("leap.c")
-    subprocess.run([require_tool("cc"), "-shared", "-fPIC", "-o", library, source], check=True)
-    monkeypatch.setenv("LD_PRELOAD", str(library))
-    cluster.start()
-    # As in Kafka, a leader refuses records that are more than an hour ahead of its clock.
-    cluster.create_topic("t", 3, {"message.timestamp.after.max.ms": str(2**62), "retention.ms": "-1"})
-    controller = cluster.controller()
-    behind, ahead = cluster.others(controller)
-    with Writer(cluster, "t") as writer:
-        for node, years in [(controller, 1), (behind, -10), (ahead, 10)]:
-            (node.root / "leap").symlink_to(str(years * 365 * 86_400))
-        writer.wait_for_progress()
-        controller.kill9()
-        writer.wait_for_progress()
-        (controller.root / "leap").unlink()
-        controller.start()
-    writer.check()
-    year = lambda node: int(json.loads(node.tail(1))["timestamp"][:4])
-    assert year(behind) < year(controller) < year(ahead), "the clocks did not leap"

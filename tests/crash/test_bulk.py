@@ -5,16 +5,19 @@ CHRONIK_ROUNDS is the number of kills, and of power cuts; 14 is the full length.
 
 import os
 import random
+import time
 from collections.abc import Callable
 from pathlib import Path
 from statistics import median
 
 import pytest
 
+from support import raw, wire
 from support.admin import create_topic
 from support.deadline import Deadline
 from support.disks import HARSH, broker_on, cut_power, make_disk
-from support.harness import Broker
+from support.harness import SMALL_JOURNAL, Broker
+from support.injecting import SYNCS, SlowCalls
 from support.metrics import scrape
 from support.producing import RecordingProducer, assert_kept
 from support.reading import read_partitions
@@ -51,6 +54,27 @@ def test_power_cuts_lose_nothing(tmp_path: Path, record_property):
     with broker_on(disk, tmp_path / "broker", {}) as broker:
         broker.start()
         record_property(f"{ROUNDS} power cuts in bulk", survive(broker, lambda: cut_power(disk, broker)))
+
+
+@pytest.mark.alone
+def test_a_batch_does_not_wait_for_the_syncs_of_a_checkpoint(start_broker, record_property):
+    broker, partitions, sync_s = start_broker(SMALL_JOURNAL), 1_000, 0.01
+    create_topic(broker.bootstrap, "wide", partitions)
+    create_topic(broker.bootstrap, "bulk", 1, {"max.message.bytes": str(2 << 20)})
+    large, waits = raw.record_batch(bytes(1_100_000)), []
+    # Together these fill a file of the journal, so that their segments are synced.
+    small = dict.fromkeys(range(partitions), raw.record_batch(bytes(10_000)))
+    checkpoints = lambda: {path.stat().st_mtime_ns for path in broker.data_dir.glob("checkpoint.[01]")}
+    with wire.Connection(broker.port, DEADLINE_S) as producer, SlowCalls(broker, [], SYNCS, "enter", sync_s):
+        before, deadline = checkpoints(), Deadline(DEADLINE_S)
+        assert set(raw.produced(producer.exchange(raw.produce_requests("wide", small))).values()) == {(0, 0)}
+        while checkpoints() == before:
+            deadline.check("a checkpoint")
+            began = time.monotonic()
+            assert raw.produce(producer, "bulk", 0, large) == wire.ERROR_NONE
+            waits.append(time.monotonic() - began)
+    record_property("beside a checkpoint", f"{len(waits)} batches, of which the slowest took {max(waits):.2f} s")
+    assert len(waits) > 10 and max(waits) < partitions * sync_s / 10
 
 
 def survive(broker: Broker, strike: Callable[[], None]) -> str:

@@ -1,6 +1,7 @@
 """A disk that is full, on a small filesystem of its own: produce is refused early, the rest goes on, space heals."""
 
 import contextlib
+import itertools
 import os
 import shutil
 import time
@@ -13,6 +14,7 @@ from confluent_kafka import KafkaError
 from crash.filled import Filled, fill
 from crash.load import PROPERTIES, Load
 from crash.senders import LEADER
+from support import raw, wire
 from support.admin import create_topic, delete_topic
 from support.deadline import Deadline
 from support.disks import LoopDisk, broker_on, make_disk
@@ -133,6 +135,20 @@ def test_segments_that_grow_side_by_side_leave_the_reserve_alone(broker_on_it: B
     )
     assert shutil.disk_usage(small_disk.path).free > LEFT_BYTES
     broker.stop()
+
+
+def test_xfs_is_not_full_of_what_it_keeps_behind_the_ends_of_files(tmp_path: Path, record_property):
+    disk, partitions = make_disk(tmp_path, 1 << 30, kind="xfs"), 8
+    with broker_on(disk, tmp_path / "broker", PROPERTIES) as broker:
+        broker.start()
+        create_topic(broker.bootstrap, "t", partitions, {"max.message.bytes": str(2 << 20)})
+        room, batch = shutil.disk_usage(disk.path).free, raw.record_batch(bytes(1_200_000))
+        with wire.Connection(broker.port, REFUSAL_DEADLINE_S) as producer:
+            answers = (raw.produce(producer, "t", number % partitions, batch) for number in itertools.count())
+            written = len(batch) * sum(1 for _ in itertools.takewhile(lambda error: not error, answers))
+        record_property("XFS", f"refused with {written >> 20} of {room >> 20} MiB written")
+        assert written > room - 3 * LEFT_BYTES
+        broker.stop()
 
 
 def test_clients_of_all_kinds_outlive_a_full_disk(broker_on_it: Broker, small_disk: LoopDisk, record_property):

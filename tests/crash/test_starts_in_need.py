@@ -10,7 +10,9 @@ import pytest
 from crash.filled import PROPERTIES, Filled, fill
 from crash.refusing import refusal
 from crash.test_disk_full import DISK_BYTES, FREED_BYTES, HEALING_DEADLINE_S, fill_with, produce_until
+from support import raw, wire
 from support.admin import create_topic, delete_topic
+from support.deadline import PATIENCE_S
 from support.disks import broker_on, fill_up, make_disk
 from support.harness import Broker
 
@@ -44,6 +46,31 @@ def test_a_server_starts_on_a_disk_without_a_free_byte_and_takes_deletions(on_ow
     create_topic(broker.bootstrap, "other")
     produce_until(broker, "other", refused=False, seconds=HEALING_DEADLINE_S)
     broker.stop()
+
+
+@pytest.mark.root
+@pytest.mark.slow
+def test_a_full_disk_has_room_for_a_large_checkpoint(tmp_path: Path):
+    """It is larger than all that a server without producers keeps in reserve."""
+    producers, partitions = 52_000, 50
+    with broker_on(make_disk(tmp_path, 1 << 30), tmp_path / "broker", PROPERTIES) as broker:
+        broker.start()
+        create_topic(broker.bootstrap, "idle", partitions)
+        create_topic(broker.bootstrap, "to-delete")
+        with wire.Connection(broker.port, PATIENCE_S) as connection:
+            for producer in range(producers):
+                batches = dict.fromkeys(range(partitions), raw.record_batch(b"", (producer, 0, 0)))
+                answer = raw.produced(connection.exchange(raw.produce_requests("idle", batches)))
+                assert set(answer.values()) == {(0, producer)}
+        produce_until(broker, "to-delete", refused=True, seconds=PATIENCE_S, value_bytes=50_000)
+        for end in (broker.kill9, broker.stop):
+            end()
+            broker.start()
+        assert max(path.stat().st_size for path in broker.data_dir.glob("checkpoint*")) > 100 << 20
+        assert not list(broker.data_dir.glob("*.tmp"))
+        delete_topic(broker.bootstrap, "idle")
+        produce_until(broker, "to-delete", refused=False, seconds=HEALING_DEADLINE_S)
+        broker.stop()
 
 
 @pytest.mark.root

@@ -17,7 +17,7 @@ from support.proc import of_threads
 from support.reading import read_partitions
 from support.tools import require_tool
 
-pytestmark = pytest.mark.chronik_only
+pytestmark = [pytest.mark.chronik_only, pytest.mark.own_hardware]
 
 MIB = 1 << 20
 PATIENCE_S = 30.0

@@ -3,10 +3,12 @@
 CHRONIK_STATE_SCALE multiplies the counts whose memory is measured. Below 1, a wrong estimate may go unnoticed.
 """
 
+import itertools
 import json
 import os
 import resource
 import struct
+import sys
 import time
 from collections.abc import Callable, Iterator
 
@@ -14,6 +16,7 @@ import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import NewPartitions
 
+from server.test_sizing import confine
 from support import flink_ids, raw, wire
 from support.admin import admin, create_topic, delete_topic, error_code
 from support.codes import final_code
@@ -196,17 +199,54 @@ def test_an_idle_producer_costs_less_than_in_kafka_and_is_known_after_a_start(st
             assert set(raw.produced(connection.exchange(produce(number, PARTITIONS))).values()) == {(0, number)}
 
 
-def test_at_their_limit_the_producers_that_are_idle_for_longest_are_forgotten(start_broker, clients_of):
-    count, broker = 8_000, start_broker(SETTINGS | {LIMIT: "150000"})
-    clients = clients_of(broker)
-    for some in in_rounds(count):
-        clients.ask([("orders", 0, produce(number, 1)) for number in some], raw.produce_error)
-    broker.wait_for_line("orders", "forgotten early")
+def test_at_their_limit_new_producers_are_refused_and_no_live_one_is_forgotten(start_broker):
+    broker, wide, live = start_broker(SETTINGS | {LIMIT: str(8 * MIB)}), 600, 1_200
+    create_topic(broker.bootstrap, "orders")
+    create_topic(broker.bootstrap, "wide", wide)
     with wire.Connection(broker.port, PATIENCE_S) as connection:
-        offset_of = lambda number: raw.produce_result(connection.exchange(produce(number, 1)))[1]
-        watch("the oldest to be forgotten", lambda: offset_of(0), lambda it: it == count)
-        watch("the limit", lambda: state_of(broker, "producers", "bytes"), lambda it: it < 150_000)
-        assert offset_of(count - 900) == count - 900
+        answer_to = lambda number: raw.produce_result(connection.exchange(produce(number, 1)))
+        assert [answer_to(number) for number in range(live)] == [(0, number) for number in range(live)]
+        numbers = itertools.count(live)
+
+        def codes_of_a_new_one() -> set[int]:
+            batches = dict.fromkeys(range(wide), raw.record_batch(b"", (next(numbers), 0, 0)))
+            return {
+                code for code, _ in raw.produced(connection.exchange(raw.produce_requests("wide", batches))).values()
+            }
+
+        while (codes := codes_of_a_new_one()) != {POLICY_VIOLATION}:
+            assert codes <= {0, POLICY_VIOLATION} and state_of(broker, "producers", "bytes") < 10 * MIB
+        broker.wait_for_line("wide", "new producers are refused")
+        assert "new producers are refused" in findings(broker, "problem")
+        assert [answer_to(number) for number in range(live)] == [(0, number) for number in range(live)]
+
+
+@pytest.mark.slow
+@pytest.mark.own_hardware
+def test_all_kinds_together_fit_a_container_also_at_the_next_start(new_broker, clients_of, record_property):
+    limit_mib = 256
+    broker = new_broker(properties={key: it for key, it in SETTINGS.items() if not key.startswith("chronik.memory")})
+    confine(broker, limit_mib)
+    broker.start()
+    clients = clients_of(broker)
+    clients.find_coordinators(key_type=0)
+    clients.find_coordinators(key_type=1)
+    kinds = [(init, 4), (join, 0), (lambda name: commit(name, PARTITIONS), -2)]
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+        for kind, (frame_of, place) in enumerate(kinds):
+            for some in in_rounds(sys.maxsize):
+                connection.sock.sendall(b"".join(frame_of(f"{kind}-{number:0200}") for number in some))
+                codes = {code_at(place)(connection.receive()[1]) for _ in some}
+                assert memory_mib(broker.pid) < limit_mib
+                if POLICY_VIOLATION in codes:
+                    break
+    filled = memory_mib(broker.pid)
+    broker.kill9()
+    broker.start()
+    broker.wait_for_line("with POLICY_VIOLATION", LIMIT)
+    watch("the ids", lambda: state_of(broker, "transactional_ids"), lambda it: it > 10_000)
+    record_property(f"in {limit_mib} MiB", f"{filled:.0f} MiB when full, {memory_mib(broker.pid):.0f} after a start")
+    assert memory_mib(broker.pid) < limit_mib
 
 
 def restart_at_the_limit(broker: ChronikBroker, refusal: str) -> None:

@@ -28,14 +28,15 @@ SYNC_FILE_RANGE_WRITE_AND_WAIT = 7
 # Nothing becomes durable by itself while a test lasts: neither every few seconds, nor when a new file takes the place
 # of an old one.
 HARSH = "commit=300,noauto_da_alloc"
+FORMAT_OPTIONS = {"ext4": ["-m", "0"], "xfs": []}
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class LoopDisk:
-    """An ext4 filesystem in an image file, mounted at `path`."""
+    """A filesystem in an image file, mounted at `path`."""
 
-    def __init__(self, folder: Path, size: int, options: str = "defaults"):
+    def __init__(self, folder: Path, size: int, options: str = "defaults", kind: str = "ext4"):
         self.path = folder / "mnt"
         self._folder = folder
         self._options = options
@@ -43,7 +44,7 @@ class LoopDisk:
         self.path.mkdir()
         with self.image.open("wb") as file:
             file.truncate(size)
-        subprocess.run(["mkfs.ext4", "-q", "-m", "0", str(self.image)], check=True)
+        subprocess.run([f"mkfs.{kind}", "-q", *FORMAT_OPTIONS[kind], str(self.image)], check=True)
 
     @property
     def image(self) -> Path:
@@ -96,6 +97,12 @@ class LoopDisk:
         checked = subprocess.run(["e2fsck", "-fn", str(self.image)], capture_output=True, text=True)
         assert checked.returncode == 0, checked.stdout
 
+    def report_error(self) -> None:
+        """ext4 acts as if it had found itself damaged."""
+        device = self.path.stat().st_dev
+        name = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}").resolve().name
+        Path(f"/sys/fs/ext4/{name}/trigger_fs_error").write_text("a test asks for it")
+
     def _activity(self) -> tuple[str, str] | None:
         """How much the device has written, or None while it is at work."""
         device = self.path.stat().st_dev
@@ -103,11 +110,11 @@ class LoopDisk:
         return None if fields[UNDER_WAY_FIELD] != "0" else (fields[WRITES_FIELD], fields[DISCARDS_FIELD])
 
 
-def make_disk(folder: Path, size: int, options: str = "defaults") -> LoopDisk:
+def make_disk(folder: Path, size: int, options: str = "defaults", kind: str = "ext4") -> LoopDisk:
     """A mounted disk, or a skip that says what is missing."""
-    if os.geteuid() != 0 or not shutil.which("mkfs.ext4"):
-        pytest.skip("NOT TESTED: a disk of its own needs root and mkfs.ext4")
-    disk = LoopDisk(folder, size, options)
+    if os.geteuid() != 0 or not shutil.which(f"mkfs.{kind}"):
+        pytest.skip(f"NOT TESTED: a disk of its own needs root and mkfs.{kind}")
+    disk = LoopDisk(folder, size, options, kind)
     if not disk.mount():
         disk.remove()
         pytest.skip("NOT TESTED: a disk of its own needs a loop mount, which is not permitted here")
@@ -124,6 +131,24 @@ def broker_on(disk: LoopDisk, root: Path, properties: dict[str, str]) -> Iterato
         if broker.process is not None:
             broker.kill9()
         disk.remove()
+
+
+@contextlib.contextmanager
+def frozen(disk: LoopDisk) -> Iterator[None]:
+    """Every write to the disk hangs until the end of the block. Not even SIGKILL ends a process that waits for one."""
+    subprocess.run(["fsfreeze", "--freeze", disk.path], check=True)
+    try:
+        yield
+    finally:
+        subprocess.run(["fsfreeze", "--unfreeze", disk.path], check=True)
+
+
+def drop_from_cache(folder: Path, pattern: str = "**/*.log") -> None:
+    """The next reads of these files go to the disk."""
+    for path in folder.glob(pattern):
+        with path.open("rb") as file:
+            os.fdatasync(file.fileno())
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def fill_up(disk: Path) -> None:

@@ -3,6 +3,7 @@
 CHRONIK_SERVER     path of another server binary than the one in target/; CHRONIK_BENCH and the like name other programs
 CHRONIK_PEER       "kafka" runs the suites against a real Kafka from the jars in KAFKA_LIB
 CHRONIK_BOOTSTRAP  host:port of a broker somebody else runs; it is never stopped or killed
+CHRONIK_HARDWARE   the seed from which servers draw cores and budget (default 0), or "own" for this machine's
 KAFKA_LIB          folder of Kafka's jars (default target/kafka-tools/lib)
 """
 
@@ -19,7 +20,7 @@ import time
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
-from support import wire
+from support import hardware, wire
 from support.deadline import PATIENCE_S, Deadline, wait_until
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -102,6 +103,8 @@ class Broker:
         self.data_dir = root / "data"
         self.log_path = root / "stderr.log"
         self.properties = dict(properties or {})
+        # For the environment of the process.
+        self.variables: dict[str, str] = {}
         self.port = free_port()
         self.process: subprocess.Popen | None = None
 
@@ -135,7 +138,7 @@ class Broker:
             self.process = subprocess.Popen(
                 command,
                 cwd=self.root,
-                env=environment,
+                env=environment | hardware.variables(self.properties) | self.variables,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

@@ -16,3 +16,8 @@ def of_threads(pid: int, file: str) -> dict[Path, str]:
 def memory_mib(pid: int, field: str = "VmHWM") -> float:
     """Resident memory: its peak, or with VmRSS that of now."""
     return int(Path(f"/proc/{pid}/status").read_text().partition(f"{field}:")[2].split()[0]) / 1_024
+
+
+def io_bytes(pid: int, field: str) -> int:
+    """What a process has read (rchar) or written (wchar), from the page cache too. `recv` and `send` do not count."""
+    return int(Path(f"/proc/{pid}/io").read_text().partition(f"{field}:")[2].split()[0])

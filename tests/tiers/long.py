@@ -1,6 +1,7 @@
 """The long tier: every test on a release build. It goes on after a failure."""
 
 import os
+import time
 from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
@@ -131,7 +132,10 @@ def _build(chosen: Sequence[str], shell: Shell) -> None:
 
 
 def _pytest(arguments: Sequence[str], shell: Shell) -> None:
-    shell.run(*tools.pytest("--build=release", "--no-skips", "--durations=20", *arguments), also_good=tools.NO_TESTS)
+    """Each run draws other hardware for its servers."""
+    seed = f"CHRONIK_HARDWARE={os.environ.get('CHRONIK_HARDWARE', int(time.time()))}"
+    command = tools.pytest("--build=release", "--no-skips", "--durations=20", *arguments)
+    shell.run("env", seed, *command, also_good=tools.NO_TESTS)
 
 
 def _run_all(shell: Shell, commands: Sequence[Sequence[Word]]) -> None:

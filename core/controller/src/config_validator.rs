@@ -8,7 +8,7 @@ use chronik_model::config::{
     group_key, is_one_for_a_cluster, max_request_bytes, subscription_key, topic_key,
     validate_group, validate_topic,
 };
-use chronik_model::usage::{REPLICA_BYTES, STATE_LIMIT_KEY};
+use chronik_model::usage::{PARTITIONS_SHARE, REPLICA_BYTES, STATE_LIMIT_KEY};
 use chronik_model::{ErrorCode, Level, NodeId};
 
 use crate::{
@@ -288,7 +288,8 @@ pub fn controller_settings(static_broker: &BTreeMap<String, String>) -> Controll
     let initial = initial.and_then(|level| level.trim().parse().ok());
     let limit_bytes = static_broker
         .get(STATE_LIMIT_KEY)
-        .and_then(|it| it.parse::<usize>().ok());
+        .and_then(|it| it.parse::<usize>().ok())
+        .map(|bytes| bytes / PARTITIONS_SHARE);
     ControllerSettings {
         initial_level: initial.map_or(Level::NEWEST, Level).min(Level::NEWEST),
         num_partitions: broker.num_partitions,

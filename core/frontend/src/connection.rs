@@ -9,6 +9,7 @@ use chronik_model::{Mono, mutant};
 
 use super::fetch::share::Lent;
 use super::fetch::{FetchSlot, FollowerSession};
+use super::intake::Admission;
 use super::leader_hints::LeaderHints;
 use super::logins::Gate;
 use super::quotas::Meter;
@@ -54,6 +55,9 @@ pub(crate) struct Connection {
     pub(super) meter: Option<Box<Meter>>,
     /// Set once the client has named its software, or has asked about its metrics.
     pub(super) reporter: Option<Box<Reporter>>,
+    pub(super) admission: Admission,
+    /// Its last Fetch had too many partitions to wait in memory, so the next request is not read for a while.
+    pub(super) is_resting: bool,
     slots: VecDeque<Slot>,
     /// Bytes of replies that wait for those before them.
     ready_bytes: usize,
@@ -84,6 +88,8 @@ impl Connection {
             lent: None,
             meter: None,
             reporter: None,
+            admission: Admission::Free,
+            is_resting: false,
             slots: VecDeque::new(),
             ready_bytes: 0,
             overtaken: 0,
@@ -211,10 +217,11 @@ impl Connection {
         self.has_room(limit) && std::mem::take(&mut self.paused)
     }
 
-    fn has_room(&self, limit: usize) -> bool {
+    pub(super) fn has_room(&self, limit: usize) -> bool {
         // A backlog of forwarded fetches would be answered whether or not the client reads.
         !(self.barrier && (self.forwards || self.awaits_schemas))
             && self.slots.len() + self.backlog.len() < limit + self.overtaken.min(MAX_OVERTAKEN)
+            && !self.is_resting
             && self.ready_bytes < MAX_READY_BYTES
             && !self.meter.as_ref().is_some_and(|meter| meter.is_paused())
     }

@@ -148,6 +148,14 @@ impl Connections {
         }
     }
 
+    /// A connection that has rested may be read again.
+    pub(crate) fn end_rest(&mut self, id: ConnectionId) {
+        if let Some(connection) = self.get(id) {
+            connection.is_resting = false;
+            self.look_at(id);
+        }
+    }
+
     /// Sends the replies at the front of the connection's slots.
     pub(crate) fn send_ready(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
         let limit = self.max_pipelined;

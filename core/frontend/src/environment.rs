@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronik_memory::Waiter;
 use chronik_messages::{Client, ClusterView};
 use chronik_model::Now;
 use chronik_protocol::ApiKey;
@@ -38,6 +39,12 @@ impl Environment {
             trail: self.audit.trail(api),
             now,
         }
+    }
+
+    /// This frontend, as one that waits for memory.
+    #[inline]
+    pub(crate) const fn waiter(&self) -> Waiter {
+        Waiter::Frontend(self.config.id.0)
     }
 
     /// The cluster as this client sees it.

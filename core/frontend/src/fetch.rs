@@ -12,16 +12,17 @@
 mod bucket;
 mod empty_batches;
 mod follower;
+mod round;
 mod session;
+mod sessions;
 pub(crate) mod share;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_messages::{
-    ConnectionId, FetchPart, FetchParts, FetchedPart, InBucket, Noted, NotedTraffic, Piece, Pieces,
-    ShardId, ShardRequest, Ticket,
+    ConnectionId, FetchPart, FetchedPart, InBucket, Noted, NotedTraffic, Piece, Pieces, ShardId,
+    ShardRequest, Ticket,
 };
 use chronik_model::rights::Operation::Read;
 use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition};
@@ -36,8 +37,10 @@ use chronik_protocol::messages::{FetchResponse, encode_response};
 use super::{Frontend, FrontendOutput, Observation, Slot};
 use crate::api::{HandlerError, Request};
 pub(crate) use follower::FollowerSession;
-pub(crate) use session::FetchSessions;
-use session::{Opened, Wanted};
+use round::Round;
+use session::Wanted;
+pub use sessions::FetchSessions;
+use sessions::{Listed, Opened, SharedSession};
 
 /// The first version that followers serve.
 const FOLLOWER_VERSION: i16 = 11;
@@ -52,18 +55,20 @@ pub(crate) struct FetchSlot {
     version: i16,
     correlation_id: i32,
     session_id: i32,
+    session: Option<SharedSession>,
     /// Leave out partitions without news.
     incremental: bool,
-    /// See [`FetchParts::rack`].
+    /// See [`chronik_messages::FetchParts::rack`].
     rack: Option<Arc<str>>,
-    /// See [`FetchParts::is_committed`].
+    /// See [`chronik_messages::FetchParts::is_committed`].
     is_committed: bool,
     min_bytes: usize,
     max_bytes: usize,
     wanted: Vec<Wanted>,
     found: Vec<Option<FetchedPart>>,
-    /// Shards that have not answered this round.
-    outstanding: usize,
+    /// Counts those two lists. `None` if the node has no room for them, so that the Fetch must not wait.
+    lists: Option<Listed>,
+    round: Round,
     watches: bool,
     /// A watched partition moved while a round was under way.
     moved: bool,
@@ -109,12 +114,12 @@ impl FetchSlot {
         self.found.iter().flatten().map(|part| part.bytes).sum()
     }
 
-    /// Empties partitions that the answer has no room for. Each shard keeps to its share, but for a first batch that is
-    /// larger (KIP-74): one such is enough.
+    /// Empties partitions that the answer has no room for. Shards that are asked at once may each give the limit, or a first
+    /// batch that is larger (KIP-74): one such is enough.
     fn keep_to_max_bytes(&mut self) {
         let mut bytes = 0;
         for part in self.found.iter_mut().flatten() {
-            if bytes > 0 && bytes + part.bytes > self.max_bytes {
+            if bytes > 0 && bytes + part.bytes > self.round.max_bytes {
                 (part.records, part.bytes) = (Vec::new(), 0);
             }
             bytes += part.bytes;
@@ -169,6 +174,7 @@ impl Frontend {
         };
         let Opened {
             session_id,
+            session,
             incremental,
             mut wanted,
         } = opened;
@@ -188,10 +194,12 @@ impl Frontend {
             request.version >= FOLLOWER_VERSION && !fetch.is_from_follower() && !forwards;
         let replica = (fetch.is_from_follower() && self.is_from_broker(id))
             .then_some((fetch.replica_id, fetch.replica_epoch));
+        let lists = self.list_fetch(now, id, wanted.len());
         let slot = FetchSlot {
             version: request.version,
             correlation_id: request.correlation_id,
             session_id,
+            session,
             incremental,
             rack: may_follow.then(|| fetch.rack_id.into()),
             is_committed: fetch.isolation_level == IsolationLevel::ReadCommitted
@@ -199,8 +207,9 @@ impl Frontend {
             min_bytes,
             max_bytes,
             found: wanted.iter().map(|_| None).collect(),
-            outstanding: 0,
-            watches: fetch.min_bytes > 0 && fetch.max_wait_ms > 0,
+            round: Round::default(),
+            watches: fetch.min_bytes > 0 && fetch.max_wait_ms > 0 && lists.is_some(),
+            lists,
             moved: false,
             expired: false,
             max_wait_ms: fetch.max_wait_ms,
@@ -219,6 +228,16 @@ impl Frontend {
         }
         self.connections.push(id, Slot::Fetch(Box::new(slot)));
         Ok(())
+    }
+
+    /// Counts the lists of a Fetch. If the node has no room for them, the Fetch is answered at once, and its connection
+    /// waits instead, which takes no memory.
+    fn list_fetch(&mut self, now: Now, id: ConnectionId, partitions: usize) -> Option<Listed> {
+        let lists = self.env.config.sessions.list(partitions);
+        if lists.is_none() {
+            self.intake.rest(now.mono, self.connections.of_request(id));
+        }
+        lists
     }
 
     /// A forwarding listener opens no sessions: the next Fetch may have to be divided among leaders. Neither does an
@@ -301,50 +320,6 @@ impl Frontend {
         self.start_round(now, ticket, out);
     }
 
-    /// Asks every shard involved for what it has.
-    fn start_round(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
-        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
-            return;
-        };
-        assert_eq!(slot.outstanding, 0, "one round is under way at a time");
-        if slot.ask_feeds(ticket, out) {
-            return self.judge(now, ticket, out);
-        }
-        let mut by_shard: BTreeMap<ShardId, Vec<FetchPart>> = BTreeMap::new();
-        for ((number, wanted), found) in (0..).zip(&slot.wanted).zip(&mut slot.found) {
-            let Some(partition) = wanted.partition else {
-                *found = Some(FetchedPart::empty(number, wanted.error));
-                continue;
-            };
-            *found = None;
-            let shard = ShardId::of(partition, slot.shard_count);
-            by_shard
-                .entry(shard)
-                .or_default()
-                .push(part(number, partition, wanted));
-        }
-        slot.outstanding = by_shard.len();
-        slot.moved = false;
-        let watch = slot.watches && !slot.expired;
-        let replica = slot.replica;
-        let max_bytes = slot.max_bytes / by_shard.len().max(1);
-        for (shard, parts) in by_shard {
-            let parts = FetchParts {
-                ticket,
-                parts,
-                rack: slot.rack.clone(),
-                is_committed: slot.is_committed,
-                omits_empty_batches: slot.omits_empty_batches(),
-                max_bytes,
-                watch,
-                replica,
-                session: None,
-            };
-            out.push(FrontendOutput::Shard(shard, ShardRequest::Fetch(parts)));
-        }
-        self.judge(now, ticket, out);
-    }
-
     /// A shard has answered its part of a round.
     pub(crate) fn fetched(
         &mut self,
@@ -356,8 +331,6 @@ impl Frontend {
         let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };
-        assert!(slot.outstanding > 0, "a shard answers each round once");
-        slot.outstanding -= 1;
         for part in parts {
             slot.reads_bucket |= part.bucket != InBucket::No;
             let place = slot.found.get_mut(part.part as usize);
@@ -366,9 +339,14 @@ impl Frontend {
                 .replace(part);
             assert!(known.is_none(), "one shard answers for each partition");
         }
-        let reads_on =
-            slot.outstanding == 0 && slot.omits_empty_batches() && slot.skip_empty_batches();
-        if slot.reads_bucket && slot.outstanding == 0 {
+        if !self.continue_round(now, ticket, out) {
+            return;
+        }
+        let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
+            return;
+        };
+        let reads_on = slot.omits_empty_batches() && slot.skip_empty_batches();
+        if slot.reads_bucket {
             let until = now.mono + self.env.view.broker.remote.fetch_max_wait;
             if let Some(shard) = slot.wait_for_bucket(ticket, until, &mut self.timers) {
                 self.connections.of_request(ticket.connection).bucket_shard = Some(shard);
@@ -385,7 +363,7 @@ impl Frontend {
         let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };
-        if slot.outstanding > 0 {
+        if slot.round.is_under_way() {
             slot.moved = true;
         } else {
             self.start_round(now, ticket, out);
@@ -404,7 +382,7 @@ impl Frontend {
         };
         slot.expired = true;
         // A follower gets the high watermarks that have moved meanwhile.
-        if slot.outstanding == 0 && (slot.bytes() > 0 || slot.changes.is_some()) {
+        if !slot.round.is_under_way() && (slot.bytes() > 0 || slot.changes.is_some()) {
             self.start_round(now, ticket, out);
         } else {
             self.judge(now, ticket, out);
@@ -416,14 +394,11 @@ impl Frontend {
         let Some(Slot::Fetch(slot)) = self.connections.slot(ticket) else {
             return;
         };
-        if slot.outstanding > 0 {
+        if slot.round.is_under_way() {
             return;
         }
         if !slot.is_enough() {
-            // Small as they may be, records hold what they were read into. They are read again at the end.
-            for part in slot.found.iter_mut().flatten() {
-                part.records = Vec::new();
-            }
+            slot.drop_records();
             if slot.moved {
                 self.start_round(now, ticket, out);
             }
@@ -460,6 +435,9 @@ impl Frontend {
         let Some(slot) = self.connections.slot(ticket).and_then(Slot::take_fetch) else {
             return;
         };
+        if slot.lists.is_none() && slot.bytes() > 0 {
+            self.connections.end_rest(ticket.connection);
+        }
         if let Some(deadline) = slot.deadline {
             self.timers.disarm(deadline, ticket);
         }
@@ -490,13 +468,15 @@ impl Frontend {
     ) -> Result<Pieces, HandlerError> {
         let mut kept: Vec<(Wanted, FetchedPart)> = Vec::new();
         let found = slot.found.drain(..);
+        let mut session = slot.session.as_ref().map(SharedSession::lock);
         for (wanted, found) in slot.wanted.drain(..).zip(found) {
             let found = found.expect("a round ends when every partition is read");
-            let news = self.sessions.note(slot.session_id, &wanted, &found);
+            let news = session.as_mut().is_none_or(|it| it.note(&wanted, &found));
             if news || found.preferred_replica.is_some() || !slot.incremental {
                 kept.push((wanted, found));
             }
         }
+        drop(session);
         let same_topic = |one: &(Wanted, FetchedPart), other: &(Wanted, FetchedPart)| {
             one.0.topic == other.0.topic
         };

@@ -136,13 +136,6 @@ pub enum Observation {
         /// From the arrival of the request to its reply; `None` with `acks=0`.
         took: Option<Duration>,
     },
-    /// The fetch sessions have changed.
-    Sessions {
-        /// How many there are.
-        count: usize,
-        /// About what they take.
-        bytes: usize,
-    },
     /// A node did not answer a forwarded request.
     ForwardingFailed,
     /// A fetch was answered.

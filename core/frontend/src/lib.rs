@@ -20,6 +20,7 @@ mod farewell;
 mod fetch;
 mod forwarding;
 mod host;
+mod intake;
 mod io;
 mod leader_hints;
 mod login;
@@ -37,11 +38,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use chronik_controller::ControllerReply;
+use chronik_memory::Memory;
 use chronik_messages::{
     Client, ClusterView, ConnectionId, FrontendId, FrontendInput, Identity, Loggers, Pieces,
     ShardReply, ShardRequest, Ticket,
 };
 use chronik_model::compression::Decompressor;
+use chronik_model::rng::Rng;
 use chronik_model::{Mono, Now, Offset};
 use chronik_protocol::{ApiKey, ApiVersionRange};
 
@@ -52,10 +55,12 @@ use connection::Connection;
 use connections::Connections;
 use environment::Environment;
 use farewell::Farewell;
-use fetch::FetchSessions;
+pub use fetch::FetchSessions;
 use fetch::share::ShareRequests;
 use forwarding::Forwarding;
 pub use forwarding::{TunnelOrder, tunnel_listener};
+use intake::Intake;
+pub use intake::{SMALL_REQUEST_BYTES, STALL_CHECK, SocketState};
 pub use io::{CloseReason, FrontendOutput, Notice, Observation, RefusedClient};
 use leader_hints::HeldLookups;
 pub use login::{
@@ -92,6 +97,10 @@ pub struct FrontendConfig {
     pub seed: u64,
     /// Levels of the log.
     pub loggers: Arc<Loggers>,
+    /// The memory budget of the node.
+    pub memory: Arc<Memory>,
+    /// The fetch sessions of the node.
+    pub sessions: Arc<FetchSessions>,
 }
 
 /// The machine that serves the connections of one event loop.
@@ -103,7 +112,9 @@ pub struct Frontend {
     timers: Timers,
     lookups: HeldLookups,
     farewell: Option<Farewell>,
-    sessions: FetchSessions,
+    intake: Intake,
+    /// Draws the ids of fetch sessions.
+    session_ids: Rng,
     shares: ShareRequests,
     forwarding: Forwarding,
     throttles: Throttles,
@@ -135,7 +146,6 @@ impl Frontend {
             "the view of another broker"
         );
         let seed = config.seed ^ u64::from(config.id.0);
-        let sessions = FetchSessions::new(seed, session_slots(&view));
         Self {
             connections: Connections::new(&config),
             throttles: Throttles::new(&view),
@@ -149,7 +159,8 @@ impl Frontend {
             timers: Timers::default(),
             lookups: HeldLookups::default(),
             farewell: None,
-            sessions,
+            intake: Intake::default(),
+            session_ids: Rng::new(seed),
             shares: ShareRequests::default(),
             forwarding: Forwarding::default(),
             logins: Logins::none(seed),
@@ -171,7 +182,10 @@ impl Frontend {
         }
         match input {
             FrontendInput::Connected(id, client) => self.connected(now, id, client),
-            FrontendInput::Frame(id, frame) => self.frame(now, id, frame, out),
+            FrontendInput::Frame(id, frame) => {
+                let frame = self.take_in(id, frame);
+                self.frame(now, id, frame, out);
+            }
             FrontendInput::Closed(id) => self.closed(now, id, out),
             FrontendInput::Shard(replies) => {
                 for reply in replies {
@@ -214,6 +228,7 @@ impl Frontend {
                     forwarding.tunnel_news(cx, id, frame)
                 });
             }
+            FrontendInput::Memory => self.look_at_memory(now, out),
             FrontendInput::Tick => self.tick(now, out),
         }
         // A fetch begins once the replies before it are sent, and may be answered at once.
@@ -238,6 +253,7 @@ impl Frontend {
             .chain(self.lookups.deadline())
             .chain(self.logins.deadline())
             .chain(quiet)
+            .chain(self.intake.deadline())
             .chain(self.throttles.deadline())
             .chain(self.forwarding.deadline())
             .min()
@@ -250,13 +266,6 @@ impl Frontend {
         self.connections
             .get(id)
             .is_none_or(|connection| connection.accepts(limit))
-    }
-
-    /// Whether requests of the connection wait behind one that the controller decides, or whose schemas are checked.
-    pub fn holds_back(&mut self, id: ConnectionId) -> bool {
-        self.connections
-            .get(id)
-            .is_some_and(|connection| connection.barrier)
     }
 
     /// What was observed since the last call.
@@ -389,8 +398,7 @@ impl Frontend {
             "views come in the order of the metadata log"
         );
         leader_hints::note_departed(now, &self.env.view, &view, &mut self.connections);
-        self.sessions.set_slots(session_slots(&view));
-        self.observations.extend(self.sessions.take_change());
+        self.env.config.sessions.keep_at_most(session_slots(&view));
         self.throttles.apply_view(&view, &mut self.connections);
         self.producer_ids.apply_view(&self.env.view, &view);
         // Some calls above compare with the old view. Those below may serve requests, which need the new one.

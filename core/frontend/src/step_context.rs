@@ -4,8 +4,8 @@ use chronik_messages::ConnectionId;
 use chronik_model::Now;
 
 use crate::{
-    Connections, Environment, Forwarding, Frontend, FrontendOutput, Observation, ShareRequests,
-    Throttles, Timers,
+    Connections, Environment, Forwarding, Frontend, FrontendOutput, Intake, Observation,
+    ShareRequests, Throttles, Timers,
 };
 
 /// What it takes to time, count and answer the requests of one connection.
@@ -14,6 +14,7 @@ pub(crate) struct StepContext<'a> {
     pub(crate) env: &'a Environment,
     pub(crate) connections: &'a mut Connections,
     pub(crate) timers: &'a mut Timers,
+    pub(crate) intake: &'a mut Intake,
     pub(crate) throttles: &'a mut Throttles,
     pub(crate) observations: &'a mut Vec<Observation>,
     pub(crate) out: &'a mut Vec<FrontendOutput>,
@@ -42,6 +43,7 @@ impl Frontend {
             env: &self.env,
             connections: &mut self.connections,
             timers: &mut self.timers,
+            intake: &mut self.intake,
             throttles: &mut self.throttles,
             observations: &mut self.observations,
             out,

@@ -51,6 +51,7 @@ impl Frontend {
                 });
             }
         }
+        self.check_intake(now, out);
         self.logins.tick(now, &mut self.connections, out);
         self.throttles.tick(now, &mut self.connections, out);
         while let Some(ticket) = self.timers.pop_due(now.mono) {

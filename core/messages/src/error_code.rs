@@ -15,9 +15,10 @@ use crate::JOINING_VERSION;
 /// three cases: space may be freed, and another broker may take over.
 pub const fn of_store(error: &StoreError) -> ErrorCode {
     match error {
-        StoreError::Offline(_) | StoreError::LogFailed(_) | StoreError::Full => {
-            ErrorCode::KafkaStorageError
-        }
+        StoreError::Offline(_)
+        | StoreError::LogFailed(_)
+        | StoreError::Full
+        | StoreError::Hanging => ErrorCode::KafkaStorageError,
     }
 }
 

@@ -47,10 +47,10 @@ pub use remote::RemoteInput;
 pub use requests::{
     Acks, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket,
     Login, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart,
-    ProduceRun, Produced, RestoredBatches, RetentionPreview, SessionChange, ShardId, ShardReply,
-    ShardRequest, Ticket, VolumeBytes,
+    ProduceRun, Produced, Reach, RestoredBatches, RetentionPreview, SessionChange, ShardId,
+    ShardReply, ShardRequest, Ticket, VolumeBytes,
 };
-pub use settings::{index_bytes, log_config};
+pub use settings::log_config;
 pub use shard::ShardInput;
 pub use shard_calls::{CallKind, Claim, JOINING_VERSION, SentMarker, ShardCall};
 pub use share_sessions::{SessionReply, SessionRequest};

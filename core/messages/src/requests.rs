@@ -17,7 +17,7 @@ use chronik_storage::request::FileRange;
 
 use crate::setbacks::Setback;
 use crate::{Claim, PeerTicket, Permissions, RegistryAnswer, SentMarker, error_code};
-pub use fetch::{FetchPart, FetchParts, FetchedPart, InBucket, SessionChange};
+pub use fetch::{FetchPart, FetchParts, FetchedPart, InBucket, Reach, SessionChange};
 
 /// One event loop's frontend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

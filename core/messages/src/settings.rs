@@ -23,10 +23,3 @@ pub fn log_config(config: &TopicConfig) -> LogConfig {
         is_tiered: config.tiering.is_some(),
     }
 }
-
-/// What indexes of closed segments may take in each shard, of a memory budget of so many bytes.
-#[must_use]
-pub fn index_bytes(memory_bytes: u64, shards: usize) -> usize {
-    const INDEX_SHARE: u64 = 16;
-    usize::try_from(memory_bytes / INDEX_SHARE).unwrap_or(usize::MAX) / shards.max(1)
-}

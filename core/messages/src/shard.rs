@@ -75,6 +75,8 @@ pub enum ShardInput {
     Awaits(NodeId),
     /// The remote machine has a question or an answer.
     Tier(Box<crate::TierInput>),
+    /// The memory budget has woken this shard.
+    Memory,
     /// A deadline passed.
     Tick,
 }

@@ -21,8 +21,10 @@ impl Level {
     pub const ONE: Self = Self(1);
     /// Tables, the requests and keys of Kafka 4.4, and the ways out of a lost or shared bucket.
     pub const TWO: Self = Self(2);
+    /// Nodes compare their clocks.
+    pub const THREE: Self = Self(3);
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::TWO;
+    pub const NEWEST: Self = Self::THREE;
 
     /// Whether a cluster at this level may use `what`, which came with the level `needed`.
     ///

@@ -37,4 +37,4 @@ pub use level::{Form, Level};
 pub use offset::Offset;
 pub use pattern::Pattern;
 pub use principal::Principal;
-pub use time::{Mono, Now};
+pub use time::{ClusterTime, Mono, Now};

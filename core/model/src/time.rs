@@ -53,3 +53,45 @@ pub struct Now {
     /// Milliseconds since the Unix epoch; may jump in either direction.
     pub wall_ms: i64,
 }
+
+/// The time that the nodes of a cluster agree on, as its distance in ms from one node's monotonic clock, which nobody can set.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ClusterTime(pub i64);
+
+impl ClusterTime {
+    /// Clocks agree if they differ by no more than this.
+    const TOLERANCE_MS: u64 = 60_000;
+
+    /// The time of a clock that shows `wall_ms` at this moment.
+    #[must_use]
+    #[inline]
+    pub const fn of(mono: Mono, wall_ms: i64) -> Self {
+        Self(wall_ms.saturating_sub((mono.0 / 1_000_000).cast_signed()))
+    }
+
+    /// What it shows at this moment, in ms since 1970.
+    #[must_use]
+    pub const fn at(self, mono: Mono) -> i64 {
+        self.0.saturating_add((mono.0 / 1_000_000).cast_signed())
+    }
+
+    /// Whether two clocks are within a minute of each other.
+    #[must_use]
+    #[inline]
+    pub const fn agrees_with(self, other: Self) -> bool {
+        self.0.abs_diff(other.0) <= Self::TOLERANCE_MS
+    }
+
+    /// The node's own clocks, unless its wall clock is far from this time.
+    #[must_use]
+    #[inline]
+    pub const fn correct(self, own: Now) -> Now {
+        if self.agrees_with(Self::of(own.mono, own.wall_ms)) {
+            return own;
+        }
+        Now {
+            mono: own.mono,
+            wall_ms: self.at(own.mono),
+        }
+    }
+}

@@ -4,10 +4,14 @@
 
 use std::collections::BTreeMap;
 
-/// The key with the limit of each kind. The values of a server's start have it also if it is derived.
+/// The key with the limit of all kinds together. The values of a server's start have it also if it is derived.
 pub const STATE_LIMIT_KEY: &str = "chronik.memory.state.bytes";
 /// What an empty replica takes, with its metadata.
 pub const REPLICA_BYTES: usize = 2_000;
+/// Partitions may take one part in so many of the limit. The controller refuses them by their number alone.
+pub const PARTITIONS_SHARE: usize = 4;
+/// The last part in so many of the limit is only for kinds that have less than that. So leaked groups stop no transaction.
+const SMALL_KINDS_SHARE: usize = 8;
 /// Owners that are tracked for each kind. Small ones are dropped.
 const MAX_OWNERS: usize = 64;
 /// Names are cut to this length.
@@ -96,16 +100,36 @@ impl StateUsage {
         StateKind::ALL.into_iter().zip(&self.0)
     }
 
-    /// Gives [`STATE_LIMIT_KEY`] to the kinds that it is for, once they are counted. Groups and offsets grow together, so
-    /// they share one limit in proportion to their sizes.
+    /// The bytes that count towards [`STATE_LIMIT_KEY`]. Schemas are a part of the memory budget instead.
+    #[must_use]
+    pub fn total_bytes(&self) -> usize {
+        let counted = self.iter().filter(|(kind, _)| *kind != StateKind::Schemas);
+        counted.map(|(_, it)| it.bytes).sum()
+    }
+
+    /// Gives each kind what the others leave of [`STATE_LIMIT_KEY`], once they are counted. Groups and offsets grow together,
+    /// so they count as one kind, and divide its limit in proportion to their sizes.
     pub fn set_limit(&mut self, limit_bytes: usize) {
         use StateKind::{Groups, Members, Offsets, Partitions, Producers, TransactionalIds};
-        for kind in [Producers, TransactionalIds, Members, Partitions] {
-            self.of(kind).limit_bytes = Some(limit_bytes);
+        let small = limit_bytes / SMALL_KINDS_SHARE;
+        let bytes = [Producers, TransactionalIds, Members].map(|kind| self.of(kind).bytes);
+        let of_groups = self.of(Groups).bytes + self.of(Offsets).bytes;
+        // A kind has more than it may if the limit was lowered. The others do not pay for that.
+        let excess = |own_bytes: usize| own_bytes.saturating_sub(limit_bytes - small);
+        let total =
+            self.total_bytes() - excess(of_groups) - bytes.map(excess).iter().sum::<usize>();
+        let left_for = |own_bytes: usize| {
+            let left = limit_bytes.saturating_sub(total - (own_bytes - excess(own_bytes)));
+            left.saturating_sub(small).max(left.min(small))
+        };
+        for kind in [Producers, TransactionalIds, Members] {
+            self.of(kind).limit_bytes = Some(left_for(self.of(kind).bytes));
         }
+        self.of(Partitions).limit_bytes = Some(limit_bytes / PARTITIONS_SHARE);
+        let of_both = left_for(of_groups);
         let [groups, offsets] = [Groups, Offsets].map(|kind| self.of(kind).bytes as u128 + 1);
         for (kind, bytes) in [(Groups, groups), (Offsets, offsets)] {
-            let share = (limit_bytes as u128 * bytes).div_ceil(groups + offsets);
+            let share = (of_both as u128 * bytes).div_ceil(groups + offsets);
             self.of(kind).limit_bytes = share.try_into().ok();
         }
     }
@@ -207,6 +231,29 @@ mod tests {
         check("\u{e4}worker1798106400", "\u{e4}worker*");
         check("billing", "billing");
         check("7", "*");
+    }
+
+    #[test]
+    fn the_kinds_share_one_limit_whose_end_is_for_small_ones() {
+        use StateKind::{Members, Producers, TransactionalIds};
+        let check = |bytes: [usize; 3], expected: [usize; 3]| {
+            let (kinds, mut usage) = (
+                [Producers, TransactionalIds, Members],
+                StateUsage::default(),
+            );
+            for (kind, bytes) in kinds.into_iter().zip(bytes) {
+                usage.of(kind).add(1, bytes);
+            }
+            usage.set_limit(800);
+            assert_eq!(
+                kinds.map(|kind| usage.of(kind).limit_bytes.unwrap()),
+                expected
+            );
+        };
+        check([0, 0, 0], [700, 700, 700]);
+        check([400, 300, 0], [400, 300, 100]);
+        check([700, 60, 0], [640, 100, 40]);
+        check([5_000, 0, 0], [700, 100, 100]);
     }
 
     #[test]

@@ -18,6 +18,7 @@ mod obstacle;
 mod peers;
 mod remote;
 mod start;
+mod threads;
 
 pub use chronik_controller::{
     AlterConfigs, Aside, Ballot, Cause, ChangeOrigin, ConfigChange, ConfigOp, ConfigResource,
@@ -40,3 +41,4 @@ pub use obstacle::Obstacle;
 pub use peers::{Peers, PeersConfig, PeersOutput};
 pub use remote::{Remote, RemoteConfig, RemoteOutput, unlisted_source};
 pub use start::{Start, StartError, Started, seed};
+pub use threads::Threads;

@@ -5,6 +5,7 @@
 //! something to send. When a connection ends, each request on it is answered with nothing: its sender decides whether to ask
 //! again.
 
+mod clocks;
 mod envelope;
 mod greetings;
 mod lane;
@@ -18,11 +19,14 @@ use chronik_controller::{
     ControllerRequest, DirectoryId, Heartbeat, Hello, PeerAddress, PeerMessage, Standing,
 };
 use chronik_messages::{
-    Greeting, Levels, LinkId, Message, Peer, PeerTicket, PeersInput, QuorumInput, Sign,
+    Greeting, Levels, LinkId, Message, Order, Peer, PeerTicket, PeersInput, QuorumInput, Sign,
 };
-use chronik_model::{Level, Mono, NodeId, Now};
+use chronik_model::{ClusterTime, Level, Mono, NodeId, Now};
 
-use envelope::{Envelope, Kind, encode_answer, encode_hello, encode_pong, envelope, read_envelope};
+use clocks::Clocks;
+use envelope::{
+    Envelope, Kind, encode_answer, encode_hello, encode_pong, envelope, read_envelope, read_pong,
+};
 use greetings::Greetings;
 use lane::{Lane, answer};
 use watch::Watch;
@@ -38,6 +42,8 @@ pub enum PeersOutput {
     Close(LinkId, String),
     /// For another machine.
     Message(Message),
+    /// From now on, [`ClusterTime::correct`] the clocks of every other machine by this time (rule S6).
+    Time(ClusterTime),
 }
 
 /// Which nodes there are, and which cluster they belong to.
@@ -65,6 +71,7 @@ pub struct Peers {
     watches: BTreeMap<NodeId, Watch>,
     is_watching: bool,
     greetings: Greetings,
+    clocks: Clocks,
     opened: u64,
 }
 
@@ -90,13 +97,14 @@ struct Waiting {
 impl Peers {
     /// No connection is opened before there is something to send.
     #[must_use]
-    pub const fn new(config: PeersConfig) -> Self {
+    pub fn new(config: PeersConfig) -> Self {
         Self {
             config,
             links: BTreeMap::new(),
             watches: BTreeMap::new(),
             is_watching: false,
             greetings: Greetings::new(),
+            clocks: Clocks::default(),
             opened: 0,
         }
     }
@@ -127,7 +135,7 @@ impl Peers {
         !occasional.any(|(_, link)| link.id == id && link.waiting.is_empty())
     }
 
-    /// Takes one input; what is to be done goes to `out`.
+    /// Takes one input; what is to be done goes to `out`. `now` has the machine's own wall clock, not [`PeersOutput::Time`].
     pub fn step(&mut self, now: Now, input: PeersInput, out: &mut Vec<PeersOutput>) {
         let level = self.config.levels.in_force;
         assert!(
@@ -415,7 +423,9 @@ impl Peers {
                 if let Some(watch) = self.watches.get_mut(&from) {
                     watch.pinged(now.mono, link, levels.known);
                 }
-                out.push(PeersOutput::Send(link, encode_pong(correlation_id)));
+                let (reading, level) = (self.clocks.reading(now), self.config.levels.in_force);
+                let pong = encode_pong(correlation_id, reading, level);
+                out.push(PeersOutput::Send(link, pong));
                 return Ok(());
             }
             Kind::Hello => Hello::decode(&content).map(|hello| {
@@ -468,10 +478,24 @@ impl Peers {
         out.extend(answer(key, &waiting, Some(frame.clone())));
         if key.1 == Lane::Votes {
             let pong = self.watch(key.0).answered(now.mono, key.0);
+            if let Some(reading) = read_pong(frame) {
+                self.clocks.hear(now.mono, pong.ping, key.0, reading);
+            }
+            self.review_clock(now, out);
             let input = QuorumInput::Pong(pong);
             out.push(PeersOutput::Message(Message::Quorum(input)));
         }
         Ok(())
+    }
+
+    fn review_clock(&mut self, now: Now, out: &mut Vec<PeersOutput>) {
+        let time = self.clocks.review(now, self.watches.len() + 1);
+        out.extend(time.map(PeersOutput::Time));
+        if let Some((severity, line)) = self.clocks.news(now) {
+            out.push(PeersOutput::Message(Message::Process(Order::Tell(
+                severity, line,
+            ))));
+        }
     }
 
     /// A broker that does not answer in time may never do so: its connection goes, and with it all that waits.

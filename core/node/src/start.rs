@@ -8,6 +8,7 @@ use chronik_controller::{
     RegisterBroker, RegistryValidator, SnapshotPolicy, Standing, controller_settings,
     failover_settings, snapshot_policy,
 };
+use chronik_memory::Memory;
 use chronik_messages::{Identity, Levels, Message, ShardId, ViewBuilder};
 use chronik_model::rng::Rng;
 use chronik_model::{BrokerEpoch, LogId, Now};
@@ -46,6 +47,8 @@ pub struct Start {
     pub incarnation: [u8; 16],
     /// Shards of the broker.
     pub shard_count: u16,
+    /// The memory budget in bytes, until the metadata says otherwise.
+    pub memory_bytes: u64,
     /// Bounds of each shard's store.
     pub limits: StoreLimits,
     /// Largest request that the broker takes.
@@ -80,6 +83,8 @@ pub enum StartError {
 pub struct Started {
     /// The controller.
     pub quorum: Quorum,
+    /// The memory budget. The host sets its limit from each published view.
+    pub memory: Arc<Memory>,
     /// The shards.
     pub shards: Vec<Shard>,
     /// What concerns the data directory as a whole.
@@ -126,7 +131,8 @@ impl Start {
         let metadata = self.metadata(disk, log, checkpoint.vote)?;
         report.warnings.extend(metadata.warnings.iter().cloned());
         let mut messages = Vec::new();
-        let shards = self.shards(recovered.logs, &checkpoint, &metadata);
+        let memory = Memory::new(self.memory_bytes, self.shard_count);
+        let shards = self.shards(&memory, recovered.logs, &checkpoint, &metadata);
         let directory = Directory::new(self.shard_count, &checkpoint).with_peers(has_peers);
         let (files, bytes) = (self.meta.journal_files, self.meta.journal_file_bytes);
         let ring = Ring::new(self.meta.directory_id, files, bytes, checkpoint.start);
@@ -143,6 +149,7 @@ impl Start {
             quorum,
             directory,
             peers,
+            memory,
             shards,
             ring,
             journal_start: checkpoint.start,
@@ -197,6 +204,7 @@ impl Start {
 
     fn shards(
         &self,
+        memory: &Arc<Memory>,
         recovered: Vec<PartitionLog>,
         checkpoint: &Checkpoint,
         metadata: &metadata_log::Loaded,
@@ -220,7 +228,8 @@ impl Start {
                 next_log_id: checkpoint.next_log_id,
                 seed: seed(self.incarnation),
             };
-            Shard::new(config, logs, checkpoint.vote).with_known_topics(known.clone())
+            Shard::new(config, Arc::clone(memory), logs, checkpoint.vote)
+                .with_known_topics(known.clone())
         };
         (0..).zip(logs).map(shard).collect()
     }

@@ -3,13 +3,16 @@
 //! Heartbeats have no reply, but a ping follows each on the same connection, and its answer shows that the heartbeat has
 //! arrived. Times are those at which this node sent, so an answer that has waited through a pause proves nothing.
 //!
+//! A broker acts only on metadata that it has stored. So the lease also ends when its disk does not take an entry: that
+//! entry may say that others lead.
+//!
 //! ```text
 //!         time is up              answers again: asks                 has applied the
 //! Held ---------------> Lapsed -----------------------> Asked ------> Committed ------> Held
 //!                                  for an empty entry                      entry
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +36,8 @@ pub(super) struct Lease {
     heartbeat: Mono,
     /// By node: when the newest ping left that it has answered.
     pings: BTreeMap<NodeId, Mono>,
+    /// The writes to the metadata log that are not durable yet, each with its sequence and when it began.
+    unstored: VecDeque<(u64, Mono)>,
     /// What followed from these at the last look.
     until: Option<Mono>,
     /// What the shards were told last.
@@ -61,6 +66,18 @@ impl Lease {
             self.began.get_or_insert(now);
             self.heartbeat = now;
         }
+    }
+
+    /// The write to the metadata log with this sequence begins.
+    pub(super) fn store(&mut self, now: Mono, sequence: u64) {
+        if !mutant!(HungLeaderKeepsLease) {
+            self.unstored.push_back((sequence, now));
+        }
+    }
+
+    /// That write and all before it are durable.
+    pub(super) fn stored(&mut self, sequence: u64) {
+        self.unstored.retain(|(later, _)| *later > sequence);
     }
 
     fn pong(&mut self, pong: Pong, controller: Option<NodeId>) {
@@ -96,7 +113,9 @@ impl Lease {
         // The oldest so many are the smallest majority that could decide without this node.
         let in_touch = pings.get(voters.len() / 2);
         let length = timeout.saturating_sub(timeout / MARGIN_PARTS);
-        Some(in_touch.map_or(Mono::MAX, |at| self.heartbeat.min(*at) + length))
+        let stored = self.unstored.front().map(|(_, at)| *at + length / 2);
+        let end = |at: &Mono| (self.heartbeat.min(*at) + length).min(stored.unwrap_or(Mono::MAX));
+        Some(in_touch.map_or(Mono::MAX, end))
     }
 
     /// Time passes, and the lease may end at `until` from now on. The shards have acted on the metadata up to `applied`.
@@ -169,10 +188,14 @@ impl Quorum {
     /// A shard has resigned for other partitions than before.
     pub(super) fn take_heirs(&mut self, shard: ShardId, heirs: Heirs, out: &mut Vec<Message>) {
         let lease = &mut self.member().lease;
-        let had_resigned = !lease.heirs.is_empty();
+        let (had_resigned, waits_for_disk) = (!lease.heirs.is_empty(), !lease.unstored.is_empty());
         lease.heirs.insert(shard, heirs);
         lease.heirs.retain(|_, heirs| !heirs.is_empty());
         let line = match (had_resigned, !lease.heirs.is_empty()) {
+            (false, true) if waits_for_disk => Some((
+                Severity::Warning,
+                "this node can not store new metadata, and its followers have stopped fetching, so others may lead by now. It refuses writes, and sends clients elsewhere: check its disk",
+            )),
             (false, true) => Some((
                 Severity::Warning,
                 "this node has lost touch with the controller and with its followers, so others may lead by now. It refuses writes, and sends clients elsewhere: check the other nodes and the network",

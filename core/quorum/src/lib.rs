@@ -109,7 +109,7 @@ impl Quorum {
             quorum.review_membership(now, out);
         }
         quorum.register(now, out);
-        quorum.emit(out);
+        quorum.emit(now, out);
         Ok(quorum)
     }
 
@@ -200,6 +200,9 @@ impl Quorum {
                 self.reply(number, reply, offset, out);
             }
             QuorumInput::Persisted(sequence) => {
+                if let Some(member) = &mut self.member {
+                    member.lease.stored(sequence);
+                }
                 self.tell(now, ControllerInput::Persisted { sequence });
             }
             QuorumInput::Snapshot(written) => self.tell(now, snapshot_input(written)),
@@ -215,7 +218,7 @@ impl Quorum {
             self.keep_lease(now, is_tick, out);
             self.answer_probes(now, out);
         }
-        self.emit(out);
+        self.emit(now, out);
     }
 
     fn go_offline(&mut self, out: &mut Vec<Message>) {
@@ -348,7 +351,7 @@ impl Quorum {
         self.publications.begin(&view, delta, out);
     }
 
-    fn emit(&mut self, out: &mut Vec<Message>) {
+    fn emit(&mut self, now: Now, out: &mut Vec<Message>) {
         let metadata_log = |input| Message::Shard(ShardId::METADATA, input);
         for output in std::mem::take(&mut self.outputs) {
             match output {
@@ -358,6 +361,9 @@ impl Quorum {
                     reset,
                     entries,
                 } => {
+                    if let Some(member) = &mut self.member {
+                        member.lease.store(now.mono, sequence);
+                    }
                     let install = reset.map(|snapshot| self.snapshots.install(snapshot));
                     out.push(metadata_log(ShardInput::Persist(MetadataWrite {
                         sequence,

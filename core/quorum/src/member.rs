@@ -163,7 +163,7 @@ impl Quorum {
     /// can commit nothing, so there Raft goes at once.
     fn hand_over(&mut self, now: Now, cause: Cause, out: &mut Vec<Message>) {
         // Answers of this step no longer count as open.
-        self.emit(out);
+        self.emit(now, out);
         let is_live = self.published.as_ref().is_some_and(|view| view.is_live());
         let owes_raft =
             self.leader() == Some(self.node_id) && self.controller.successors().next().is_some();

@@ -21,7 +21,9 @@ impl Replicas {
             .partition(partition.partition)?;
         let slot = self.slot_of(partition)?;
         let is_in_sync = state.leader.is_some() && state.isr.contains(&view.node_id);
-        let is_sound = self.store.offline().is_none() && self.held_log(slot).failed.is_none();
+        // With a disk that hangs, this node can not learn that it has left the ISR.
+        let has_disk = self.store.offline().is_none() && !self.store.is_hanging();
+        let is_sound = has_disk && self.held_log(slot).failed.is_none();
         (is_in_sync && is_sound).then_some((slot, state.leader_epoch))
     }
 

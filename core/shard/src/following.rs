@@ -35,8 +35,6 @@ use super::{Shard, ShardConfig, ShardOutputs};
 use fetcher::{Fetcher, Followed};
 use new_replicas::NewReplicas;
 
-/// Fetching pauses while this many bytes beyond the hot tail wait for their segments.
-const MAX_BACKLOG_BYTES: usize = 16 << 20;
 /// No Fetch runs ahead while this many bytes wait for the journal to take them.
 const MAX_AHEAD_BYTES: usize = 1 << 20;
 
@@ -131,8 +129,13 @@ impl Following {
             return;
         }
         let view = replicas.view();
-        let has_room =
-            replicas.store.resident_bytes() <= config.limits.tail_bytes + MAX_BACKLOG_BYTES;
+        let memory = replicas.store.memory();
+        let sessions = self.fetchers.values();
+        let sessions = sessions.filter(|it| !it.partitions.is_empty()).count();
+        memory.note_sessions(sessions);
+        let has_room = sessions > 0
+            && !replicas.store.is_hanging()
+            && memory.node().has_room_for_appends(memory.waiter());
         let runs_ahead = self.is_disk_slow
             && view.image.level() >= Level::ONE
             && replicas.store.open_bytes() < MAX_AHEAD_BYTES;
@@ -168,7 +171,8 @@ impl Following {
                         (view.node_id, epoch),
                         &fetch,
                         fetcher.uncommitted.next_wait_ms(),
-                        max_bytes,
+                        i32::try_from(memory.answer_bytes())
+                            .map_or(max_bytes, |it| it.min(max_bytes)),
                     ),
                 }));
             }

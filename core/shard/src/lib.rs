@@ -44,17 +44,18 @@ mod wall_clock;
 use std::sync::Arc;
 
 use chronik_controller::PartitionReport;
+use chronik_memory::{Memory, ShardMemory};
 use chronik_messages::{
     Asker, DirectoryInput, KnownTopics, Message, PartitionAnswer, QuorumInput, ShardCall, ShardId,
     ShardInput, ShardReply, ShardRequest, TrimAnswer,
 };
-use chronik_model::{Mono, Now};
+use chronik_model::{LogId, Mono, Now};
 use chronik_storage::LogStore;
 use chronik_storage::checkpoint::{CheckpointPart, LogCheckpoint, Vote};
 use chronik_storage::journal::SealedFrame;
 use chronik_storage::log::PartitionLog;
 use chronik_storage::request::DiskRequest;
-use chronik_storage::store::{Keep, StoreLimits, TrimProgress};
+use chronik_storage::store::{StoreLimits, TrimProgress};
 
 use calls::Calls;
 use coordinators::{CoordinatorRequest, Coordinators};
@@ -79,7 +80,7 @@ use state_calls::StateCalls;
 use stopwatch::Stopwatch;
 use tiering::Tiering;
 use transactions::TxnTraffic;
-pub use usage::UsageCursor;
+pub use usage::{PRODUCER_RETRY_TIME, UsageCursor};
 
 /// How a shard is set up.
 #[derive(Debug, Clone, Copy)]
@@ -113,6 +114,8 @@ pub struct ShardOutputs {
     pub replies: Vec<ShardReply>,
     /// Disk operations, in order.
     pub disk: Vec<DiskRequest>,
+    /// Logs whose earlier disk operations have become urgent.
+    pub hurried: Vec<LogId>,
     /// Messages to other machines.
     pub messages: Vec<Message>,
     /// Lines for the operator.
@@ -181,7 +184,12 @@ pub struct Shard {
 impl Shard {
     /// A shard with the logs that recovery found for it.
     #[must_use]
-    pub fn new(config: ShardConfig, recovered: Vec<PartitionLog>, vote: Vote) -> Self {
+    pub fn new(
+        config: ShardConfig,
+        memory: Arc<Memory>,
+        recovered: Vec<PartitionLog>,
+        vote: Vote,
+    ) -> Self {
         assert!(
             config.id.0 < config.count,
             "{:?} is no shard of this broker",
@@ -189,10 +197,11 @@ impl Shard {
         );
         let count = u64::from(config.count);
         let first = config.next_log_id + u64::from(config.id.0);
-        let mut replicas = Replicas::new(LogStore::new(config.limits, first, count));
+        let store = LogStore::new(config.limits, first, count);
+        let mut replicas = Replicas::new(store.within(ShardMemory::new(memory, config.id.0)));
         let mut metadata = MetadataLog::new(vote);
         for log in recovered {
-            if log.log_id == chronik_model::LogId::METADATA {
+            if log.log_id == LogId::METADATA {
                 config.assert_hosts_metadata();
                 metadata.recover(&mut replicas.store, log);
             } else {
@@ -219,7 +228,7 @@ impl Shard {
             controls: Controls::default(),
             flushing: false,
             trimming: false,
-            maintenance: Maintenance::new(config.count),
+            maintenance: Maintenance::default(),
             tiering: Tiering::default(),
             share_sessions: ShareSessions::default(),
             shares: Shares::default(),
@@ -230,6 +239,7 @@ impl Shard {
     pub fn step(&mut self, now: Now, input: ShardInput, out: &mut ShardOutputs) {
         let is_of_clients = matches!(input, ShardInput::Requests(_) | ShardInput::EndTurn);
         let is_within_turn = matches!(input, ShardInput::Requests(_));
+        self.replicas.store.review_memory(now.mono);
         if !matches!(input, ShardInput::Lease(_)) {
             self.check_lease(now, out);
         }
@@ -262,13 +272,10 @@ impl Shard {
                 kind,
                 number,
                 frame,
-            } => self.fetched_from(
-                now,
-                Session { leader: from, kind },
-                number,
-                frame.as_ref(),
-                out,
-            ),
+            } => {
+                let session = Session { leader: from, kind };
+                self.fetched_from(now, session, number, frame.as_ref(), out);
+            }
             ShardInput::ShardCalls(shard_calls) => self.run_shard_calls(now, shard_calls, out),
             ShardInput::Called(number, frame) => self.called(now, number, frame.as_ref(), out),
             ShardInput::Snapshot { id, bytes } => {
@@ -287,6 +294,7 @@ impl Shard {
             ShardInput::ProducerIds(ids) => self.coordinators.take_producer_ids(now, ids),
             ShardInput::Awaits(id) => self.leading.look_for_waits(now, &self.replicas, id, out),
             ShardInput::Tier(input) => self.step_tiering(now, *input, out),
+            ShardInput::Memory => self.look_at_memory(now),
             ShardInput::Tick => self.tick(now, out),
         }
         self.settle(now, out);
@@ -294,6 +302,8 @@ impl Shard {
             self.with_shares(now, out, Shares::end_turn);
             self.settle(now, out);
         }
+        let store = &self.replicas.store;
+        store.memory().note(store.usage());
         if !is_of_clients {
             self.following
                 .fetch_from_leaders(now, &self.config, &self.replicas, out);
@@ -327,6 +337,7 @@ impl Shard {
             .maintenance
             .next()
             .into_iter()
+            .chain(self.replicas.store.memory().deadline())
             .chain(self.tiering.deadline())
             .chain(self.txn.deadline())
             .chain(self.shares.deadline())
@@ -351,17 +362,6 @@ impl Shard {
     #[must_use]
     pub fn offline(&self) -> Option<&str> {
         self.replicas.store.offline()
-    }
-
-    /// Has batches that do not come from the journal accounted for.
-    pub fn account_with(&mut self, keeper: Arc<dyn Keep>) {
-        self.replicas.store.account_with(keeper);
-    }
-
-    /// Bytes that the hot tail may keep from now on.
-    pub const fn set_tail_bytes(&mut self, bytes: usize) {
-        self.config.limits.tail_bytes = bytes;
-        self.replicas.store.set_tail_bytes(bytes);
     }
 
     /// The store, for metrics.
@@ -462,9 +462,20 @@ impl Shard {
         if !requests.is_empty() {
             out.disk.extend(requests);
         }
+        let hurried = self.replicas.store.take_hurried();
+        if !hurried.is_empty() {
+            out.hurried.extend(hurried);
+        }
+    }
+
+    fn look_at_memory(&mut self, now: Now) {
+        self.replicas.store.evict_from_memory();
+        self.maintenance.look_at_memory(now.mono);
+        self.shares.look_at_memory(self.replicas.store.memory());
     }
 
     fn tick(&mut self, now: Now, out: &mut ShardOutputs) {
+        self.replicas.store.evict_from_memory();
         for partition in self.maintenance.maintain(now, &mut self.replicas, out) {
             self.wake_followers(partition, out);
         }
@@ -495,7 +506,9 @@ impl Shard {
     }
 
     fn feel_pulse(&mut self, now: Now, out: &mut ShardOutputs) {
-        if let Some(is_stuck) = self.pulse.look(now.mono, self.wants_commit()) {
+        let awaited = self.replicas.store.oldest_awaited();
+        if let Some(is_stuck) = self.pulse.look(now.mono, self.wants_commit(), awaited) {
+            self.replicas.store.set_hanging(is_stuck);
             let stuck = QuorumInput::Stuck(self.config.id, is_stuck);
             out.messages.push(Message::Quorum(stuck));
         }

@@ -3,23 +3,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_messages::{PartitionAnswer, RetentionPreview, index_bytes};
+use chronik_memory::{Lease, Line, Place};
+use chronik_messages::{PartitionAnswer, RetentionPreview};
 use chronik_model::{Mono, Now, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::compaction::{Committed, CompactionSettings};
 use chronik_storage::log::{PartitionLog, Retention};
 
+use super::ShardOutputs;
 use super::replicas::Replicas;
 use super::wall_clock::WallClock;
-use super::{ShardConfig, ShardOutputs};
 
 /// When a shard looks at its logs next.
 #[derive(Debug, Default)]
 pub(super) struct Maintenance {
-    /// Shards of the broker, which share its memory and its rate of compaction.
-    shards: u16,
     retention: Option<Mono>,
     compaction: Option<Mono>,
+    table: KeyTable,
     /// The node stops: neither of the two is armed again.
     is_stopping: bool,
     pub(super) clock: WallClock,
@@ -28,14 +28,16 @@ pub(super) struct Maintenance {
     flush_order: BTreeSet<(Mono, LogSlot)>,
 }
 
-impl Maintenance {
-    pub(super) fn new(shards: u16) -> Self {
-        Self {
-            shards,
-            ..Self::default()
-        }
-    }
+/// The node has one table of keys for compaction, as Kafka has with one cleaner thread. Shards take turns, one log each.
+#[derive(Debug, Default)]
+enum KeyTable {
+    #[default]
+    Unwanted,
+    Awaited(Place),
+    Held(Lease),
+}
 
+impl Maintenance {
     pub(super) fn next(&self) -> Option<Mono> {
         let flush = self.flush_order.first().map(|(due, _)| *due);
         let cleanup = self.retention.into_iter().chain(self.compaction);
@@ -43,9 +45,10 @@ impl Maintenance {
     }
 
     /// Ends retention and compaction for a stop. They would remove segments that the last checkpoint names.
-    pub(super) const fn stop_cleanup(&mut self) {
+    pub(super) fn stop_cleanup(&mut self) {
         self.is_stopping = true;
         (self.retention, self.compaction) = (None, None);
+        self.table = KeyTable::Unwanted;
     }
 
     pub(super) const fn is_stopping(&self) -> bool {
@@ -99,22 +102,12 @@ impl Maintenance {
     }
 
     /// Acts on new settings of the broker. A shorter interval does not wait for the look that the former one has set.
-    pub(super) fn follow_settings(
-        &mut self,
-        now: Mono,
-        config: &ShardConfig,
-        replicas: &mut Replicas,
-    ) {
+    pub(super) fn follow_settings(&mut self, now: Mono, replicas: &Replicas) {
         let view = replicas.view();
         let check = now.plus_ms(check_interval_ms(replicas));
         let backoff = now.plus_ms(view.broker.log_cleaner_backoff_ms.max(1));
         self.retention = self.retention.map(|due| due.min(check));
         self.compaction = self.compaction.map(|due| due.min(backoff));
-        let bytes = match view.layers().is_live("chronik.memory.bytes") {
-            true => index_bytes(view.broker.memory_bytes, usize::from(self.shards)),
-            false => config.limits.index_bytes,
-        };
-        replicas.store.set_index_bytes(bytes);
     }
 
     /// What the next check would delete of a log under other settings, and under its own.
@@ -147,15 +140,15 @@ impl Maintenance {
         if armed || !store.log(slot).is_some_and(PartitionLog::may_compact) {
             return;
         }
-        let backoff = self.compaction_settings(replicas);
+        let backoff = compaction_settings(replicas);
         let backoff = backoff.map(|settings| now.mono.plus_ms(settings.backoff_ms));
         self.compaction = backoff;
     }
 
     /// Takes the next step of a compaction, if it is time for one.
     pub(super) fn compact(&mut self, now: Now, replicas: &mut Replicas, out: &mut ShardOutputs) {
-        let due = self.compaction;
-        if due.is_some_and(|due| due <= now.mono) || replicas.store.compaction_is_ready() {
+        let is_due = self.compaction.is_some_and(|due| due <= now.mono);
+        if (is_due && self.take_table(replicas)) || replicas.store.compaction_is_ready() {
             let slots = replicas.held().map(|(_, slot)| slot);
             let compacted: BTreeMap<_, _> = slots
                 .filter_map(|slot| Some((slot, committed_to_compact(replicas, slot)?)))
@@ -165,9 +158,15 @@ impl Maintenance {
             let (wall_ms, leap) = self.clock.read(now);
             out.warnings.extend(leap);
             let now = Now { wall_ms, ..now };
-            let settings = self.compaction_settings(replicas);
+            let settings = compaction_settings(replicas);
             self.compaction =
                 settings.and_then(|settings| replicas.store.compact(now, &settings, &committed));
+        }
+        if let KeyTable::Held(lease) = &mut self.table {
+            match replicas.store.compaction_bytes() {
+                Some(bytes) => lease.resize(bytes as u64),
+                None => self.table = KeyTable::Unwanted,
+            }
         }
         let warnings = replicas.store.take_compaction_warnings();
         let reports = replicas.store.take_compaction_reports();
@@ -178,27 +177,27 @@ impl Maintenance {
         }
     }
 
-    /// What a shard may use for compaction; `None` while it is switched off.
-    fn compaction_settings(&self, replicas: &Replicas) -> Option<CompactionSettings> {
-        /// Maps of keys take up to one part in this many of the broker's memory.
-        const MAP_SHARE: u64 = 16;
-        /// Enough for a few thousand keys.
-        const MIN_MAP_BYTES: u64 = 64 << 10;
-        /// Beyond any disk: Kafka's way to say that there is no limit.
-        const NO_LIMIT: f64 = 1e15;
-        let broker = &replicas.try_view()?.broker;
-        if !broker.log_cleaner_enable || broker.log_cleaner_threads == 0 {
-            return None;
+    /// Whether this shard has the node's table of keys. If not, it stands in line for it, and has no deadline meanwhile.
+    fn take_table(&mut self, replicas: &Replicas) -> bool {
+        let memory = replicas.store.memory();
+        if matches!(self.table, KeyTable::Unwanted) {
+            self.table = match memory.node().ask(Line::Compaction, memory.waiter(), 0) {
+                Ok(room) => KeyTable::Held(room.lease),
+                Err(place) => KeyTable::Awaited(place),
+            };
         }
-        let shards = self.shards.max(1);
-        let asked = broker.log_cleaner_dedupe_buffer_bytes;
-        let map_bytes = asked.min(broker.memory_bytes / MAP_SHARE) / u64::from(shards);
-        let rate = broker.log_cleaner_io_max_bytes_per_second;
-        Some(CompactionSettings {
-            map_bytes: usize::try_from(map_bytes.max(MIN_MAP_BYTES)).unwrap_or(usize::MAX),
-            bytes_per_second: (rate < NO_LIMIT).then_some(rate / f64::from(shards)),
-            backoff_ms: broker.log_cleaner_backoff_ms.max(1),
-        })
+        let is_held = matches!(self.table, KeyTable::Held(_));
+        self.compaction.take_if(|_| !is_held);
+        is_held
+    }
+
+    /// The memory budget has woken the shard: it may be its turn to compact.
+    pub(super) fn look_at_memory(&mut self, now: Mono) {
+        if let KeyTable::Awaited(place) = &self.table
+            && let Some(room) = place.take()
+        {
+            (self.table, self.compaction) = (KeyTable::Held(room.lease), Some(now));
+        }
     }
 
     /// A log was written or synced: `flush.ms` counts from the first write that is not synced.
@@ -266,6 +265,26 @@ impl Maintenance {
         }
         shortened
     }
+}
+
+/// What a compaction may use; `None` while it is switched off.
+fn compaction_settings(replicas: &Replicas) -> Option<CompactionSettings> {
+    /// Enough for a few thousand keys.
+    const MIN_MAP_BYTES: u64 = 64 << 10;
+    /// Beyond any disk: Kafka's way to say that there is no limit.
+    const NO_LIMIT: f64 = 1e15;
+    let broker = &replicas.try_view()?.broker;
+    if !broker.log_cleaner_enable || broker.log_cleaner_threads == 0 {
+        return None;
+    }
+    let most = replicas.store.memory().node().table_share();
+    let map_bytes = broker.log_cleaner_dedupe_buffer_bytes.min(most);
+    let rate = broker.log_cleaner_io_max_bytes_per_second;
+    Some(CompactionSettings {
+        map_bytes: usize::try_from(map_bytes.max(MIN_MAP_BYTES)).unwrap_or(usize::MAX),
+        bytes_per_second: (rate < NO_LIMIT).then_some(rate),
+        backoff_ms: broker.log_cleaner_backoff_ms.max(1),
+    })
 }
 
 /// `None` for a log that is not to be compacted now.

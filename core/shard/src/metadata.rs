@@ -74,8 +74,7 @@ impl Shard {
         self.with_tiering(now, out, |it, cx| it.see_view(delta, cx));
         self.shares.see_view(&self.replicas, delta);
         if all_configs {
-            self.maintenance
-                .follow_settings(now.mono, &self.config, &mut self.replicas);
+            self.maintenance.follow_settings(now.mono, &self.replicas);
         }
         let is_timed = view.sets_nodes_aside() && self.pulse.due.is_some();
         self.stopwatch.switch(is_timed);

@@ -233,8 +233,9 @@ impl Shard {
             return;
         }
         let partition_id = log.partition;
-        if log.failed.is_some() {
-            self.replicas.note_failure(slot);
+        let has_failed = log.failed.is_some();
+        if has_failed {
+            self.replicas.note_failure(slot, out);
         }
         self.following
             .note_progress(&self.replicas.store, partition_id);
@@ -246,6 +247,9 @@ impl Shard {
         let Some(partition) = self.replicas.partition_mut(slot) else {
             return;
         };
+        if has_failed {
+            return partition.refuse_waiting(ErrorCode::KafkaStorageError, out);
+        }
         partition.parked_for_leader.release(stable, log_start, out);
         let is_opening = partition.has_mirror(LedMirror::is_opening);
         if partition.replica.advance(stable) {

@@ -4,8 +4,9 @@ mod bucket;
 
 use std::collections::BTreeMap;
 
+use chronik_memory::Kind;
 use chronik_messages::{
-    ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, Piece, ShardReply, Ticket,
+    ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, Piece, Reach, ShardReply, Ticket,
     error_code,
 };
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, mutant};
@@ -75,6 +76,8 @@ struct ColdRead {
     /// Where reading ends at the latest.
     bound: Offset,
     grant: Grant,
+    /// What its buffer is accounted as, and the bytes that it has room for.
+    memory: (Kind, usize),
 }
 
 /// What a fetch has found so far.
@@ -85,6 +88,14 @@ struct ColdFetch {
     reads_left: usize,
     /// In a follower's session: the partition of each part.
     fed: Option<Vec<TopicPartition>>,
+}
+
+/// Followers read into memory that is kept for them.
+const fn buffer_kind(fetch: &FetchParts) -> Kind {
+    match fetch.replica {
+        Some(_) => Kind::ReplicaReads,
+        None => Kind::ColdReads,
+    }
 }
 
 impl Reads {
@@ -119,7 +130,7 @@ impl Reads {
                 fed: None,
             },
             budget: fetch.max_bytes,
-            found_any: false,
+            found_any: !fetch.at_least_one,
             watched: Vec::new(),
             wishes: None,
         }
@@ -136,11 +147,13 @@ impl Reads {
         bound: Offset,
     ) {
         if !fetched.error.is_none() || fetched.diverging.is_some() {
-            round.found_any = true;
             return round.found.parts.push(fetched);
         }
         let (fetch, partition) = (round.fetch, part.partition);
         round.watched.push(partition);
+        if part.offset < bound && !is_within_reach(replicas, fetch.reach, part) {
+            return round.leave_unread(fetched);
+        }
         let mut request = ReadRequest {
             from: part.offset,
             bound,
@@ -148,6 +161,7 @@ impl Reads {
             at_least_one: !round.found_any,
             // A range is read when it is sent, and uncommitted records may be truncated by then.
             as_range: bound <= fetched.high_watermark && fetch.ticket.frontend != OWN_FRONTEND,
+            is_urgent: fetch.replica.is_some(),
         };
         let copy = fetch.replica.map(|(node_id, _)| (partition, node_id));
         let now = round.now;
@@ -186,6 +200,8 @@ impl Reads {
                 round.found.parts.push(fetched);
             }
             ReadOutcome::OnDisk => {
+                let bytes = cold_bytes(replicas, fetch, slot, &request);
+                let kind = buffer_kind(fetch);
                 let read = ColdRead {
                     fetch: self.rounds,
                     partition,
@@ -194,9 +210,9 @@ impl Reads {
                     part: fetched,
                     bound,
                     grant,
+                    memory: (kind, bytes),
                 };
                 self.cold_reads.insert(ticket, read);
-                let bytes = cold_bytes(replicas, fetch, slot, &request);
                 round.budget = round.budget.saturating_sub(bytes);
                 round.found.reads_left += 1;
                 round.found_any = true;
@@ -305,12 +321,14 @@ impl Reads {
             Ok(selected) => {
                 (part.bytes, part.aborted) = (selected.bytes.len(), told(aborted));
                 self.throttles.settle(read.grant, part.bytes);
-                part.more = part.bytes > 0 && selected.next_offset < read.bound;
-                part.records = if part.bytes == 0 {
-                    Vec::new()
-                } else {
-                    vec![Piece::Memory(selected.bytes)]
-                };
+                part.more = selected.is_next_too_large
+                    || (part.bytes > 0 && selected.next_offset < read.bound);
+                if part.bytes > 0 {
+                    let (kind, room) = read.memory;
+                    let memory = replicas.store.memory().node();
+                    let lease = memory.take(kind, room.max(part.bytes));
+                    part.records = vec![Piece::Memory(lease.keep(selected.bytes))];
+                }
             }
             Err(error) => {
                 out.warnings.push(format!("fetch: {error}"));
@@ -374,6 +392,28 @@ impl Reads {
         // The first batch may be larger than the answer, which takes it only in the first place.
         parts.sort_unstable_by_key(|(_, found)| found.part);
         out.replies.push(ShardReply::Fed { ticket, parts });
+    }
+}
+
+impl Round<'_> {
+    /// A partition has records that the Fetch has no memory for yet.
+    fn leave_unread(&mut self, mut fetched: FetchedPart) {
+        fetched.needs_room = true;
+        // Whatever else this round finds is read again with them.
+        (self.budget, self.found_any) = (0, true);
+        self.found.parts.push(fetched);
+    }
+}
+
+#[inline]
+fn is_within_reach(replicas: &Replicas, reach: Reach, part: &FetchPart) -> bool {
+    match reach {
+        Reach::Nothing => false,
+        Reach::Tail => {
+            let (slot, _) = (replicas.readable(part.partition)).expect("the read was prepared");
+            part.offset >= replicas.held_log(slot).tail_start()
+        }
+        Reach::All => true,
     }
 }
 

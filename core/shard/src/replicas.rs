@@ -40,6 +40,8 @@ pub(crate) struct Replicas {
     partitions: Vec<Option<Partition>>,
     damage: Damage,
     setbacks: Setbacks,
+    /// The node has no memory for more producers.
+    pub(crate) refuses_new_producers: bool,
     /// How many groups of requests have come. The replies of two groups never leave as one.
     asked: u64,
     /// Traffic of leader epochs that have ended, and of consumers that read from this node as a follower.
@@ -70,6 +72,7 @@ impl Replicas {
             partitions: Vec::new(),
             damage: Damage::default(),
             setbacks: Setbacks::default(),
+            refuses_new_producers: false,
             asked: 0,
             unled_traffic: BTreeMap::new(),
             read_tickets: 0,
@@ -305,7 +308,12 @@ mod tests {
             let partition = first_partition(topic);
             let settings = log_config(cluster.view.topic_config(topic));
             let log = PartitionLog::new(LogId(1), partition, "t".into(), settings);
-            let mut shard = Shard::new(config(), vec![log], Vote::default());
+            let mut shard = Shard::new(
+                config(),
+                chronik_memory::Memory::unlimited(),
+                vec![log],
+                Vote::default(),
+            );
             let mut out = ShardOutputs::default();
             shard.step(Now::default(), whole_view(&cluster.view), &mut out);
             let (log, _) = shard.committed_log(partition).unwrap();

@@ -18,6 +18,8 @@ impl Shard {
             report.offline = self.offline().map(str::to_owned);
         }
         report.disk_full |= self.replicas.store.is_short_of_space();
+        report.disk_hangs |= self.replicas.store.is_hanging();
+        report.resigned += self.heirs().len() as u64;
         let room = MOST_HANGING.saturating_sub(report.hanging.len());
         (report.hanging).extend(self.replicas.hanging_transactions(now).take(room));
         for (_, slot) in self.replicas.held() {

@@ -1,4 +1,4 @@
-//! What a shard tells the quorum about sick nodes (rule S1): how long its records wait for the journal, whether the disk
+//! What a shard tells the quorum about sick nodes (rule S1): how long its records wait for the disk, whether that
 //! is full, and whether a silent follower holds records back. Nothing is done for each record or for an idle partition.
 
 use std::collections::VecDeque;
@@ -7,12 +7,15 @@ use std::time::Duration;
 use chronik_messages::{Message, QuorumInput, ShardId, Sign, micros};
 use chronik_model::{Mono, NodeId, Now};
 use chronik_storage::journal::SealedFrame;
+use chronik_storage::request::DiskToken;
 
 use super::ShardOutputs;
 use super::leading::Leading;
 use super::replicas::Replicas;
 
 const LAP: Duration = Duration::from_millis(100);
+/// A write or sync of a segment counts once it has taken this long. It is larger than a frame, and other nodes may have none.
+const LONG_OPERATION: Duration = Duration::from_millis(250);
 /// A follower holds records back that it has lacked for this long.
 const HOLDING: Duration = Duration::from_millis(150);
 
@@ -25,6 +28,8 @@ pub(super) struct Stopwatch {
     opened: Option<Mono>,
     /// The same of each frame under way, oldest first.
     sealed: VecDeque<Mono>,
+    /// The oldest write or sync of a segment that an acknowledgement waits for, and since when it is that.
+    awaited: Option<(DiskToken, Mono)>,
     lap: Lap,
     /// When the lap ends; `None` while nothing is written.
     pub(super) due: Option<Mono>,
@@ -73,9 +78,19 @@ impl Stopwatch {
         let mean = lap.squares.checked_div(lap.sum_us);
         let oldest = self.sealed.front().or(self.opened.as_ref());
         let wait = mean.map(Duration::from_micros);
-        let wait = wait.max(oldest.map(|opened| now.since(*opened)))?;
-        self.due = Some(now + LAP);
-        Some(Sign::Disk(wait, lap.bytes))
+        let of_segment = self.awaited.map(|(_, since)| now.since(since));
+        let wait = wait
+            .max(oldest.map(|opened| now.since(*opened)))
+            .max(of_segment.filter(|it| *it >= LONG_OPERATION));
+        self.due = wait.or(of_segment).map(|_| now + LAP);
+        Some(Sign::Disk(wait?, lap.bytes))
+    }
+
+    fn note_awaited(&mut self, now: Mono, token: Option<DiskToken>) {
+        if token != self.awaited.map(|it| it.0) {
+            self.awaited = token.map(|token| (token, now));
+            self.due = self.due.or_else(|| token.map(|_| now + LAP));
+        }
     }
 
     /// Switches the watch on or off, as a view says.
@@ -107,6 +122,7 @@ impl Stopwatch {
         if replicas.store.wants_commit() {
             self.frame_is_open(now);
         }
+        self.note_awaited(now, replicas.store.oldest_awaited());
         let is_full = replicas.store.is_short_of_space();
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
             tell(Sign::Full(shard, is_full), out);
@@ -188,5 +204,15 @@ mod tests {
         watch.committed(at(1), 1);
         let laps = [100, 200].map(|ms| wait_ms(&mut watch, ms));
         assert_eq!(laps, [Some(100), Some(200)]);
+    }
+
+    #[test]
+    fn so_does_the_sync_of_batches_that_bypass_the_journal() {
+        let mut watch = Stopwatch::default();
+        watch.note_awaited(at(0), Some(DiskToken(1)));
+        let laps = [100, 200, 300, 400].map(|ms| wait_ms(&mut watch, ms));
+        assert_eq!(laps, [None, None, Some(300), Some(400)]);
+        watch.note_awaited(at(450), None);
+        assert_eq!((wait_ms(&mut watch, 500), watch.due), (None, None));
     }
 }

@@ -29,7 +29,12 @@ pub(crate) fn config() -> ShardConfig {
 }
 
 pub(crate) fn empty_shard() -> Shard {
-    Shard::new(config(), Vec::new(), Vote::default())
+    Shard::new(
+        config(),
+        chronik_memory::Memory::unlimited(),
+        Vec::new(),
+        Vote::default(),
+    )
 }
 
 pub(crate) const fn first_partition(topic_id: TopicId) -> TopicPartition {
@@ -125,5 +130,7 @@ pub(crate) const fn fetch(ticket: Ticket, parts: Vec<FetchPart>) -> FetchParts {
         omits_empty_batches: false,
         replica: None,
         session: None,
+        at_least_one: true,
+        reach: chronik_messages::Reach::All,
     }
 }

@@ -41,7 +41,7 @@ impl Bench {
         };
         let mut bench = Self {
             cluster,
-            shard: Shard::new(config, Vec::new(), Vote::default()),
+            shard: Shard::new(config, Memory::unlimited(), Vec::new(), Vote::default()),
             partition: first_partition(topic_id),
             disk: SimDisk::default(),
             frames: 0,
@@ -64,7 +64,7 @@ impl Bench {
             matches!(message, Message::Quorum(QuorumInput::Reports(reports))
                 if reports.iter().any(|it| it.news == PartitionNews::Damaged))
         });
-        for DiskRequest { token, op } in out.disk {
+        for DiskRequest { token, op, .. } in out.disk {
             let result = self.disk.carry_out(&op);
             let done = ShardInput::Disk(DiskDone { token, result });
             out.replies.extend(self.step(done));
@@ -201,8 +201,13 @@ fn keeps_unclaimed(voters: &[i32], knows: &str, is_current: bool) -> bool {
         created: ids("creation").collect(),
         deleted: ids("deletion").collect(),
     };
-    bench.shard =
-        Shard::new(bench.shard.config, vec![log], Vote::default()).with_known_topics(known);
+    bench.shard = Shard::new(
+        bench.shard.config,
+        Memory::unlimited(),
+        vec![log],
+        Vote::default(),
+    )
+    .with_known_topics(known);
     bench.cluster.delete(partition.topic_id);
     let view = Arc::make_mut(&mut bench.cluster.view);
     view.voters = voters.iter().copied().map(NodeId).collect();

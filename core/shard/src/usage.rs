@@ -2,12 +2,15 @@
 //!
 //! Requests pay nothing for this. The host counts now and then, in short steps, so a kind can exceed its limit in between.
 
-use chronik_model::TopicPartition;
+use std::time::Duration;
+
 use chronik_model::usage::{REPLICA_BYTES, StateKind, StateUsage, pattern_of};
-use chronik_storage::log::producers::MIN_PRODUCERS;
+use chronik_model::{Mono, Now, TopicPartition};
 
 use crate::Shard;
 
+/// A producer that has written within this time may still repeat a batch: twice librdkafka's `message.timeout.ms`.
+pub const PRODUCER_RETRY_TIME: Duration = Duration::from_secs(600);
 /// A step ends when it has looked at replicas with so much memory.
 const STEP_BYTES: usize = 512 << 10;
 
@@ -59,25 +62,28 @@ impl Shard {
         false
     }
 
-    /// From now on, coordinators refuse requests that would add to these kinds, and no others.
+    /// From now on, requests that would add to these kinds are refused, and no others.
     pub fn refuse_more_of(&mut self, full: &[StateKind]) {
         self.coordinators.refuse_more_of(full);
+        self.replicas.refuses_new_producers = full.contains(&StateKind::Producers);
     }
 
-    /// The replicas with so many producers that they may forget some, each with that number.
-    #[must_use]
-    pub fn replicas_with_many_producers(&self) -> Vec<(usize, TopicPartition)> {
-        let held = self.replicas.held();
-        let counted =
-            held.map(|(partition, slot)| (self.replicas.held_log(slot).producers.len(), partition));
-        counted
-            .filter(|(count, _)| *count > MIN_PRODUCERS)
-            .collect()
-    }
-
-    /// Has a replica forget the producers that are idle for longest. Returns how many those were.
-    pub fn forget_longest_idle(&mut self, partition: TopicPartition) -> usize {
-        let slot = self.replicas.slot_of(partition);
-        slot.map_or(0, |slot| self.replicas.store.forget_longest_idle(slot))
+    /// Has the replica behind `after` forget the producers that have been idle for `age`, but none that may still retry.
+    /// Returns that replica; `None` at the end.
+    pub fn forget_idle_producers(
+        &mut self,
+        now: Now,
+        age: Duration,
+        after: Option<TopicPartition>,
+    ) -> Option<TopicPartition> {
+        // A checkpoint does not say when its producers last wrote.
+        if now.mono < Mono(0) + PRODUCER_RETRY_TIME {
+            return None;
+        }
+        let (partition, slot) = self.replicas.held_after(after).next()?;
+        let wall_ms = self.maintenance.clock.peek(now);
+        let age_ms = i64::try_from(age.max(PRODUCER_RETRY_TIME).as_millis()).unwrap_or(i64::MAX);
+        (self.replicas.store).expire_producers(slot, wall_ms, wall_ms.saturating_sub(age_ms));
+        Some(partition)
     }
 }

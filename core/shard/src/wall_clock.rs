@@ -14,8 +14,9 @@ const TOLERANCE_MS: i64 = 3_600_000;
 /// A leap that lasts this long is taken for the truth.
 const HOLD_MS: i64 = 3_600_000;
 
-/// A wall clock that follows a leap ahead only when it has lasted. Time that passes between two lives of the process is not seen.
-#[derive(Debug, Default)]
+/// A wall clock that follows a leap ahead only when it has lasted. A clock that is wrong from the start is not
+/// noticed here, but by the other nodes (rule S6).
+#[derive(Debug, Default, Clone, Copy)]
 pub(super) struct WallClock {
     /// When the wall clock was last believed.
     believed: Option<Now>,
@@ -26,6 +27,11 @@ impl WallClock {
     /// Takes the time of the start for the truth.
     pub(super) fn start(&mut self, now: Now) {
         self.believed.get_or_insert(now);
+    }
+
+    /// The wall time to expire by, in ms. A leap is left for [`WallClock::read`] to tell.
+    pub(super) fn peek(mut self, now: Now) -> i64 {
+        self.read(now).0
     }
 
     /// The wall time to expire by, in ms, and a line for people when a leap begins.

@@ -99,6 +99,12 @@ impl Windows {
         Some(window)
     }
 
+    /// Whether there is none.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Takes the place of its owner's last window.
     pub fn insert(&mut self, window: Window) {
         self.remove(window.owner);
@@ -109,7 +115,7 @@ impl Windows {
     }
 
     /// Drops the oldest windows of other owners until theirs fit. They count as replies in the memory budget, so they get at
-    /// most half of what the shard's tail may have.
+    /// most half of what the tail may have.
     pub fn shrink(&mut self, owner: u64, tail_bytes: usize) {
         let size = |it: &Window| it.bytes + it.opened_bytes;
         let others = self.0.iter().filter(|it| it.owner != owner);
@@ -119,6 +125,11 @@ impl Windows {
             bytes -= if stays { 0 } else { size(it) };
             stays
         });
+    }
+
+    /// Drops all windows.
+    pub fn clear(&mut self) {
+        self.0.clear();
     }
 
     /// Drops the window of a share-partition.

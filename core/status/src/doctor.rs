@@ -165,6 +165,10 @@ fn of_blocker(blocker: &Blocker) -> Finding {
             "nodes",
             "Check the node's disk; if that works, restart the node.",
         ),
+        Reason::OutOfMemory => (
+            "memory",
+            "Check the node's disk. If that works, raise chronik.memory.bytes; the metric chronik_memory_held_bytes says what holds the memory.",
+        ),
         Reason::SetAside => (
             "nodes",
             "Stop no other node. Check this one's disk, CPU and network; a restart ends its wait.",
@@ -340,7 +344,7 @@ fn clocks(status: &ClusterStatus) -> Option<Finding> {
     Some(Finding::warning(
         "clocks",
         format!("the clock of node {fast} is {spread_ms} ms ahead of node {slow}"),
-        "Run NTP on every node: retention and timestamps follow the leader's clock.",
+        "Run NTP on every node. Retention and timestamps follow the leader's clock; from feature version 3 on, only while it is within a minute of the others.",
     ))
 }
 

@@ -78,6 +78,18 @@ impl Evidence<'_> {
         }
         let vital = report.frozen.iter().filter(|thread| thread.vital);
         blockers.extend(vital.map(|thread| frozen(id, thread)));
+        if report.shards.disk_hangs {
+            blockers.push(Reason::Frozen.says(format!("the disk of node {id} does not answer")));
+        }
+        if let Some(seconds) = report.starved_seconds {
+            let message = format!("{prefix}requests have waited for memory for {seconds} s");
+            blockers.push(Reason::OutOfMemory.says(message));
+        }
+        if let count @ 1.. = report.shards.resigned {
+            blockers.push(Reason::StaleMetadata.says(format!(
+                "node {id} refuses writes to {count} partitions, because it can not tell whether it still leads"
+            )));
+        }
         blockers.extend(if self.is_joining(id) {
             let message = format!("{prefix}waiting for the registration with the controller");
             Some(Reason::Starting.says(message))

@@ -81,8 +81,8 @@ impl StateReport {
             STATE_LIMIT_KEY
         };
         let advice = format!("{remedy}. Or give the node more memory, or raise {key}.");
-        // The controller refuses partitions by their number in the cluster, and no producer is refused.
-        let refuses = !matches!(kind, StateKind::Producers | StateKind::Partitions);
+        // The controller refuses partitions by their number in the cluster.
+        let refuses = kind != StateKind::Partitions;
         Some(if refuses && self.bytes >= limit {
             Finding::problem(CHECK, format!("{message}, so {at_limit}"), advice)
         } else {
@@ -118,7 +118,7 @@ impl Words {
         let (owners, at_limit, remedy) = match kind {
             StateKind::Producers => (
                 "topic",
-                "those idle for longest are forgotten early",
+                "new producers are refused with POLICY_VIOLATION until others have been idle for 10 minutes",
                 "Have the program reuse its producers, or lower producer.id.expiration.ms",
             ),
             StateKind::TransactionalIds => (

@@ -48,6 +48,9 @@ pub struct Report {
     pub shards: ShardsReport,
     /// Its threads that stand still.
     pub frozen: Vec<Frozen>,
+    /// For how long requests have waited for memory without any of them getting some, once that is 10 s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub starved_seconds: Option<u64>,
     /// Its disk and its files.
     pub vitals: Vitals,
     /// What clients keep in its memory, without the kinds of which it has nothing.
@@ -114,6 +117,12 @@ pub struct ShardsReport {
     pub offline: Option<String>,
     /// Appends are refused for lack of space.
     pub disk_full: bool,
+    /// Appends are refused because the disk has not finished a write for 10 s.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub disk_hangs: bool,
+    /// Partitions for which the node sends clients elsewhere, because it can not tell whether it still leads.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub resigned: u64,
     /// Logs that can not be read or written.
     pub failed_logs: u64,
     /// By follower: partitions led here in whose ISR it is, although it has stopped keeping up.
@@ -125,6 +134,10 @@ pub struct ShardsReport {
     /// Of partitions led here; at most [`crate::MOST_HANGING`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hanging: Vec<HangingTransaction>,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 /// What a follower lacks of some partitions.

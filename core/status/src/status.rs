@@ -245,8 +245,10 @@ pub enum Reason {
     DiskFull,
     /// A node is set aside as slow, silent or full.
     SetAside,
-    /// A thread stands still.
+    /// A thread or a disk stands still.
     Frozen,
+    /// Requests wait for memory, and none gets any.
+    OutOfMemory,
     /// A node could not look at all of its partitions in time.
     Busy,
     /// Replicas are outside the ISR, or have stopped following.

@@ -136,14 +136,19 @@ pub(crate) fn replace_in_pieces(
     let temporary = format!("{path}.tmp");
     disk.remove(&temporary)?;
     let mut position = 0;
-    for piece in pieces {
+    let written = pieces.into_iter().try_for_each(|piece| {
         disk.write(&temporary, position, piece.as_ref())?;
         position += piece.as_ref().len() as u64;
-    }
+        Ok(())
+    });
     if mutant!(SkipCheckpointSync) {
-        return disk.rename(&temporary, path);
+        return written.and_then(|()| disk.rename(&temporary, path));
     }
-    disk.sync(&temporary)?;
+    if let Err(error) = written.and_then(|()| disk.sync(&temporary)) {
+        // On a full disk the part that was written has the space that a deletion needs. A start removes it in any case.
+        drop(disk.remove(&temporary));
+        return Err(error);
+    }
     disk.rename(&temporary, path)?;
     // The directories on the way may be as new as the file.
     let mut below = path;

@@ -23,18 +23,47 @@ pub struct DiskRequest {
     pub token: DiskToken,
     /// What to do.
     pub op: DiskOp,
+    /// Who waits for it.
+    pub priority: Priority,
+}
+
+/// Who waits for an operation. Each priority has its own disk threads, so none waits behind the queue of another.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Priority {
+    /// An acknowledgement, a follower, or a coordinator that loads.
+    Urgent,
+    /// A consumer, or an upload.
+    Reader,
+    /// Nobody in particular: write-back, trims, compaction and removals.
+    Background,
 }
 
 /// What an operation waits for among those of its log that were given before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Turn {
-    /// A read or a write of a segment: for all but settling ones.
-    Flowing,
-    /// Something that the disk has to settle, or an index file: for all. Reads and writes that come later may
+    /// A read of bytes that are written already: only for exclusive ones.
+    Reading,
+    /// A write of a segment: for writes and exclusive ones.
+    Writing,
+    /// Something that the disk has to settle, or an index file: for all but reads. Writes that come later may
     /// overtake it, so that the sync of a full segment does not hold up the appends to the next.
     Settling,
     /// A change of what is there: for all, and all that come later wait for it.
     Exclusive,
+}
+
+impl Turn {
+    /// Whether an operation may begin only when an `earlier` one of its log is done.
+    #[must_use]
+    pub const fn waits_for(self, earlier: Self) -> bool {
+        match (self, earlier) {
+            (Self::Exclusive, _) | (_, Self::Exclusive) => true,
+            (Self::Reading, _) | (_, Self::Reading) | (Self::Writing, Self::Settling) => false,
+            (Self::Writing | Self::Settling, Self::Writing) | (Self::Settling, Self::Settling) => {
+                true
+            }
+        }
+    }
 }
 
 /// Operations on segment files. Those of one log are carried out in the order given, as far as their
@@ -99,8 +128,6 @@ pub enum DiskOp {
         file: FileKey,
         /// Which index.
         kind: IndexKind,
-        /// What is going to be read of the segment then, in bytes: it takes memory as if it was under way.
-        read_bytes: usize,
     },
     /// Cut the segment to `length` bytes, drop its index file, and make that durable. An absent file
     /// is fine.
@@ -165,10 +192,8 @@ impl DiskOp {
     #[must_use]
     pub const fn turn(&self) -> Turn {
         match self {
-            Self::Write { .. }
-            | Self::Read { .. }
-            | Self::FindTimestamp { .. }
-            | Self::Compact { .. } => Turn::Flowing,
+            Self::Read { .. } | Self::FindTimestamp { .. } | Self::Compact { .. } => Turn::Reading,
+            Self::Write { .. } => Turn::Writing,
             Self::Sync { .. } | Self::WriteIndex { .. } | Self::ReadIndex { .. } => Turn::Settling,
             Self::Truncate { .. }
             | Self::RemoveSegment { .. }

@@ -34,8 +34,10 @@ pub struct Selection {
     pub end_position: u64,
     /// See [`Offsets`].
     pub offsets: Offsets,
-    /// Most bytes to return; one batch is returned even if it is larger.
+    /// Most bytes to return.
     pub max_bytes: usize,
+    /// Whether one batch is returned even if it is larger than that.
+    pub at_least_one: bool,
 }
 
 /// How the offsets of a segment's batches follow each other.
@@ -77,6 +79,8 @@ pub struct Selected {
     pub base_offset: Offset,
     /// Offset behind the last batch, or `from` when there is none.
     pub next_offset: Offset,
+    /// There are no batches because the first one is larger than was asked for.
+    pub is_next_too_large: bool,
 }
 
 /// What to look for in a segment.
@@ -181,6 +185,12 @@ fn read_batches_once(
             Some((position, _)) => Err(differing(position)),
         };
     };
+    if first.size_bytes() > selection.max_bytes && !selection.at_least_one {
+        return Ok(Selected {
+            is_next_too_large: true,
+            ..nothing(selection)
+        });
+    }
     let available = usize::try_from(selection.end_position - position).unwrap_or(usize::MAX);
     let wanted = selection.max_bytes.max(first.size_bytes()).min(available);
     let bytes = read(position, wanted)?;
@@ -208,6 +218,7 @@ fn read_batches_once(
         position,
         base_offset: first.base_offset(),
         next_offset,
+        is_next_too_large: false,
     })
 }
 
@@ -238,6 +249,7 @@ fn nothing(selection: &Selection) -> Selected {
         position: selection.start.position,
         base_offset: selection.from,
         next_offset: selection.from,
+        is_next_too_large: false,
     }
 }
 
@@ -252,6 +264,10 @@ fn find_first(
         ..
     } = *selection;
     let mut walk = HeaderWalk::counting(start, end_position, offsets);
+    if start.offset == selection.from {
+        // The first header is the one, and its batch may turn out not to be wanted.
+        walk.probe_bytes = HEADER_BYTES;
+    }
     while let Some((position, header)) = walk.next(read)? {
         if header.last_offset() >= selection.from {
             return Ok(Some((position, header)));
@@ -353,6 +369,8 @@ pub struct HeaderWalk {
     end: u64,
     window: Bytes,
     window_at: u64,
+    /// How much is read at once.
+    probe_bytes: usize,
     /// Offset that is due at `position`, where both ends are known to be boundaries.
     due: Option<(Offset, Offsets)>,
 }
@@ -366,6 +384,7 @@ impl HeaderWalk {
             end,
             window: Bytes::new(),
             window_at: start,
+            probe_bytes: PROBE_BYTES,
             due: None,
         }
     }
@@ -400,7 +419,7 @@ impl HeaderWalk {
         if self.in_window(position).is_none() {
             let length = usize::try_from(self.end - position)
                 .unwrap_or(usize::MAX)
-                .min(PROBE_BYTES);
+                .min(self.probe_bytes);
             self.window = read(position, length)?;
             self.window_at = position;
         }
@@ -473,6 +492,7 @@ mod tests {
             end_position: segment.len() as u64,
             offsets,
             max_bytes: 10_000,
+            at_least_one: true,
         };
         let bytes = Bytes::copy_from_slice(segment);
         let mut read = |position: u64, length: usize| {
@@ -532,6 +552,7 @@ mod tests {
                 end_position: own.len().max(other.len()) as u64,
                 offsets: Offsets::Dense,
                 max_bytes: 10_000,
+                at_least_one: true,
             };
             let found = read_batches(&selection, &mut read).map(|found| found.bytes);
             assert_eq!(found, Ok(own.clone()), "{astray}");

@@ -3,8 +3,11 @@
 
 use std::sync::Arc;
 
+use chronik_memory::{Cache, Kind, Memory, ShardMemory, ShardUsage};
 use chronik_model::batch::{BatchHeader, BatchMut, TimestampType};
-use chronik_model::{LeaderEpoch, LogId, Offset, PartitionIndex, TopicId, TopicPartition, mutant};
+use chronik_model::{
+    LeaderEpoch, LogId, Mono, Offset, PartitionIndex, TopicId, TopicPartition, mutant,
+};
 
 use crate::journal::format::FRAME_ALIGNMENT;
 use crate::journal::frame::{CHUNK_BYTES, CommittedFrame};
@@ -12,7 +15,7 @@ use crate::journal::threshold::MAX_BULK_BYTES;
 use crate::journal::{OpenFrame, Operation, SealedFrame};
 use crate::log::placement::{NewBatch, Placement};
 use crate::log::{LogConfig, Mode, ModeSwitch, PartitionLog};
-use crate::request::{DiskOp, DiskRequest};
+use crate::request::{DiskOp, DiskRequest, DiskToken, Priority};
 
 mod aborted;
 mod bulk;
@@ -49,9 +52,9 @@ pub use find::OnDisk;
 use indexes::Indexes;
 pub use maintain::{DELETION_UNDERWAY, TrimProgress};
 use outbox::Outbox;
-pub use past_journal::Keep;
 use past_journal::PastJournal;
 use pending::{Extent, Pending, Token};
+use read::IndexLookup;
 pub use read::{ReadOutcome, ReadRequest};
 use removals::Removals;
 use resident::Resident;
@@ -86,7 +89,7 @@ pub fn directory_name(topic: &str, log_id: LogId, partition: TopicPartition) -> 
 /// Bounds of one store.
 #[derive(Debug, Clone, Copy)]
 pub struct StoreLimits {
-    /// Bytes of frames kept in memory for reads and write-back.
+    /// Most bytes of frames kept in memory for reads and write-back, however many the node's budget allows.
     pub tail_bytes: usize,
     /// A partition with this many bytes waiting is written back. Commits wait while the disk takes larger pieces.
     pub write_back_bytes: u64,
@@ -100,20 +103,20 @@ pub struct StoreLimits {
     /// Batches that are larger leave as they lie in their file, where that can be: in memory they would be held until the
     /// slowest reader has them.
     pub lent_batch_bytes: usize,
-    /// Indexes of closed segments that are kept in memory, in bytes. The newest one always is.
+    /// The same for the indexes of closed segments. The newest one is always kept.
     pub index_bytes: usize,
 }
 
 impl Default for StoreLimits {
     fn default() -> Self {
         Self {
-            tail_bytes: 32 << 20,
+            tail_bytes: usize::MAX,
             write_back_bytes: 256 << 10,
             frame_bytes: CHUNK_BYTES,
             journaled_batch_bytes: 16 << 20,
             bulk_bytes: MAX_BULK_BYTES,
             lent_batch_bytes: 4 << 20,
-            index_bytes: 8 << 20,
+            index_bytes: usize::MAX,
         }
     }
 }
@@ -139,6 +142,9 @@ pub enum StoreError {
     /// Free space is below what is promised to be written, plus a reserve.
     #[error("the disk is full")]
     Full,
+    /// The disk has not finished a write for a long time.
+    #[error("the disk does not answer")]
+    Hanging,
 }
 
 /// A batch to append.
@@ -158,6 +164,7 @@ pub struct Append<'a> {
 #[derive(Debug)]
 pub struct LogStore {
     limits: StoreLimits,
+    memory: ShardMemory,
     logs: Slots,
     open: OpenFrame,
     past_journal: PastJournal,
@@ -176,6 +183,8 @@ pub struct LogStore {
     /// A clean stop waits until everything is durable in the segments.
     flushing: bool,
     offline: Option<String>,
+    /// See [`LogStore::set_hanging`].
+    is_hanging: bool,
 }
 
 impl LogStore {
@@ -185,6 +194,7 @@ impl LogStore {
     pub fn new(limits: StoreLimits, first_log_id: u64, log_id_step: u64) -> Self {
         Self {
             limits,
+            memory: ShardMemory::new(Memory::unlimited(), 0),
             logs: Slots::new(first_log_id, log_id_step),
             open: OpenFrame::new(limits.frame_bytes),
             past_journal: PastJournal::default(),
@@ -200,7 +210,15 @@ impl LogStore {
             transactional: Transactional::default(),
             transfers: Transfers::default(),
             offline: None,
+            is_hanging: false,
         }
+    }
+
+    /// The same store, empty as yet, within the memory budget of a node.
+    #[must_use]
+    pub fn within(self, memory: ShardMemory) -> Self {
+        assert_eq!(self.resident.bytes(), 0, "stamps are of one budget");
+        Self { memory, ..self }
     }
 
     /// Takes in a log that recovery found.
@@ -264,7 +282,7 @@ impl LogStore {
     /// Whether appends would be taken now.
     ///
     /// # Errors
-    /// The directory is offline or full, or the log is damaged.
+    /// The directory is offline, full or hanging, or the log is damaged.
     pub fn check_writable(&self, slot: LogSlot) -> Result<(), StoreError> {
         if let Some(reason) = &self.offline {
             return Err(StoreError::Offline(reason.clone()));
@@ -274,6 +292,8 @@ impl LogStore {
         }
         if self.space.is_short() {
             Err(StoreError::Full)
+        } else if self.is_hanging {
+            Err(StoreError::Hanging)
         } else {
             Ok(())
         }
@@ -399,6 +419,18 @@ impl LogStore {
         self.outbox.take_requests()
     }
 
+    /// Logs whose operations at the disk have become [`Priority::Urgent`] since the last call.
+    pub fn take_hurried(&mut self) -> Vec<LogId> {
+        self.outbox.take_hurried()
+    }
+
+    /// The oldest write or sync of a segment that an acknowledgement waits for.
+    #[must_use]
+    #[inline]
+    pub fn oldest_awaited(&self) -> Option<DiskToken> {
+        self.outbox.oldest_awaited()
+    }
+
     /// Logs whose stable end, replicable end, written or synced data moved since the last call.
     pub fn take_advanced(&mut self) -> Vec<LogSlot> {
         std::mem::take(&mut self.advanced)
@@ -414,7 +446,42 @@ impl LogStore {
         if self.offline.is_some() && !reads {
             return;
         }
-        self.outbox.request(op, pending);
+        let priority = self.priority(&pending);
+        self.outbox.request(op, pending, priority);
+    }
+
+    fn priority(&self, pending: &Pending) -> Priority {
+        let is_awaited = |slot, is_write| {
+            self.log(slot).is_some_and(|log| {
+                let is_lazy = log.mode == Mode::Unjournaled;
+                log.bulk.is_some() || log.switch.is_some() || (is_write && is_lazy)
+            })
+        };
+        match pending {
+            Pending::Write { slot, .. } if is_awaited(*slot, true) => Priority::Urgent,
+            Pending::Sync { slot, .. } if is_awaited(*slot, false) => Priority::Urgent,
+            Pending::Locate { .. } | Pending::Cut { .. } => Priority::Urgent,
+            Pending::Read { request, .. }
+            | Pending::Index {
+                question: IndexLookup::Read(request),
+                ..
+            } if request.is_urgent => Priority::Urgent,
+            Pending::Read { .. }
+            | Pending::Index { .. }
+            | Pending::Timestamp { .. }
+            | Pending::Outdated { .. }
+            | Pending::Transactions(_) => Priority::Reader,
+            Pending::Write { .. }
+            | Pending::Sync { .. }
+            | Pending::Replace { .. }
+            | Pending::Removal { .. }
+            | Pending::Compact { .. }
+            | Pending::Return { .. }
+            | Pending::Superseded
+            | Pending::Name { .. }
+            | Pending::SyncName
+            | Pending::Chore => Priority::Background,
+        }
     }
 
     /// A frame with appends of this store is durable: its batches become readable, acknowledgeable,
@@ -422,8 +489,10 @@ impl LogStore {
     pub fn committed(&mut self, frame: &CommittedFrame) {
         // One for each log, however many of its batches the frame holds.
         let mut kept: Vec<(LogSlot, LogId, Offset)> = Vec::new();
+        let lease = self.memory.node().take(Kind::Batches, frame.bytes.len());
+        let leased = lease.keep(frame.bytes.clone());
         for entry in &frame.entries {
-            let bytes = frame.bytes.slice(entry.range.clone());
+            let bytes = leased.slice(entry.range.clone());
             let Some(log) = self.same_log(entry.slot, entry.log_id) else {
                 continue;
             };
@@ -445,7 +514,7 @@ impl LogStore {
         kept.dedup_by_key(|(slot, ..)| *slot);
         let touched: Vec<LogSlot> = kept.iter().map(|(slot, ..)| *slot).collect();
         self.advanced.extend(&touched);
-        self.resident.push(frame.bytes.len(), kept);
+        self.push_resident(frame.bytes.len(), kept);
         self.write_back_if_due(&touched);
         for slot in touched {
             self.go_on(slot);
@@ -468,6 +537,17 @@ impl LogStore {
     /// Refuses or takes appends, as free space on the device allows (rule J9).
     pub const fn set_disk_full(&mut self, full: bool) {
         self.space.set_low(full);
+    }
+
+    /// Refuses appends while the disk does not answer. They would fill the memory, and then no request would be read.
+    pub const fn set_hanging(&mut self, is_hanging: bool) {
+        self.is_hanging = is_hanging;
+    }
+
+    /// See [`LogStore::set_hanging`].
+    #[must_use]
+    pub const fn is_hanging(&self) -> bool {
+        self.is_hanging
     }
 
     /// Whether appends are refused for lack of space.
@@ -506,14 +586,53 @@ impl LogStore {
         self.open.bytes()
     }
 
-    /// Changes how much the hot tail may keep; what is above that goes with the next step.
+    /// Changes [`StoreLimits::tail_bytes`]; what is above that goes with the next step.
     pub const fn set_tail_bytes(&mut self, bytes: usize) {
         self.limits.tail_bytes = bytes;
     }
 
-    /// Changes how much the indexes of closed segments may take; what is above that goes when the next one is loaded.
-    pub const fn set_index_bytes(&mut self, bytes: usize) {
-        self.limits.index_bytes = bytes;
+    /// Bytes that the hot tail may keep, if no other shard of the node has any.
+    #[must_use]
+    pub fn tail_bytes(&self) -> usize {
+        let of_node = usize::try_from(self.memory.tail_bytes()).unwrap_or(usize::MAX);
+        of_node.min(self.limits.tail_bytes)
+    }
+
+    /// The store's access to the memory budget.
+    #[must_use]
+    pub const fn memory(&self) -> &ShardMemory {
+        &self.memory
+    }
+
+    /// See [`ShardMemory::review`].
+    #[inline]
+    pub fn review_memory(&mut self, now: Mono) {
+        self.memory.review(now);
+    }
+
+    /// What the store holds of the memory budget.
+    #[must_use]
+    #[inline]
+    pub fn usage(&self) -> ShardUsage {
+        ShardUsage {
+            open: self.open.bytes() as u64,
+            resident: self.resident.bytes() as u64,
+            unwritten: self.unwritten_bytes(),
+            is_stuck: self.offline.is_some() || self.is_out_of_space() || self.is_hanging,
+            oldest_batch: self.resident.oldest_stamp(),
+            oldest_index: self.indexes.oldest_stamp(),
+        }
+    }
+
+    /// Evicts the batches and indexes for which the node has no room any more.
+    pub fn evict_from_memory(&mut self) {
+        self.shrink_tail();
+        self.let_go_of_indexes();
+    }
+
+    fn push_resident(&mut self, bytes: usize, shares: Vec<resident::Share>) {
+        let stamp = self.memory.enter(Cache::Tail, bytes);
+        self.resident.push(bytes, stamp, shares);
     }
 
     /// Bytes that the hot tail keeps in memory.

@@ -1,4 +1,4 @@
-//! One event loop per core: accepts, reads, steps its frontend and the shards, writes.
+//! An event loop: accepts, reads, steps its frontend and the shards, writes.
 //!
 //! Everything that one turn has to say to a connection leaves with one write at the end of the turn;
 //! writability is asked for only when the socket takes no more.
@@ -31,7 +31,7 @@ use chronik_metrics::LoopCounters;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_node::{
     CloseReason, ConnectionId, Frontend, FrontendInput, FrontendOutput, Message, Notice,
-    PartitionAnswer, ShardId, ShardReply, ShardRequest, Ticket, VolumeBytes,
+    PartitionAnswer, ShardInput, ShardReply, ShardRequest, VolumeBytes,
 };
 use chronik_runtime::freeze::Role;
 use chronik_runtime::log;
@@ -105,11 +105,6 @@ pub(crate) struct EventLoop {
     replies: Vec<ShardReply>,
     counters: Arc<LoopCounters>,
     next_sweep: Mono,
-    /// Fetches that wait for memory, in order.
-    held_back: VecDeque<(ShardId, Ticket, ShardRequest)>,
-    /// Connections whose request stands in line for memory.
-    queued: usize,
-    next_stall_check: Mono,
     /// When to accept once more, after a failure.
     accept_again: Option<Mono>,
     /// When the turn before this one ended.
@@ -158,9 +153,6 @@ impl EventLoop {
             replies: Vec::new(),
             counters,
             next_sweep: Mono(0),
-            held_back: VecDeque::new(),
-            queued: 0,
-            next_stall_check: Mono(0),
             accept_again: None,
             last_turn: now,
             last_begin: now,
@@ -229,7 +221,6 @@ impl EventLoop {
                 Token(token) => self.ready(now, token, event),
             }
         }
-        self.release_held_back(now);
         self.read_the_unread(now);
         self.timers(now);
         while self.end_turn(now) {
@@ -256,19 +247,16 @@ impl EventLoop {
 
     /// How long there is nothing to do.
     fn timeout(&mut self) -> Option<Duration> {
-        // Looked at again once others know that they have to wake this loop: there may be room since.
-        if self.can_go_on() || !self.handle.may_sleep() || self.can_go_on() {
+        if !self.unread.is_empty() || !self.handle.may_sleep() {
             return Some(Duration::ZERO);
         }
         let shards = self.hub.deadline(self.config.index, self.config.loop_count);
         let has_connections = self.connections.len() > self.free.len();
         let sweep = (self.config.idle.is_some() && has_connections).then_some(self.next_sweep);
-        let stall_check = self.waits_for_memory().then_some(self.next_stall_check);
         let deadlines = [
             self.frontend.deadline(),
             shards,
             sweep,
-            stall_check,
             self.accept_again,
             self.tunnels.deadline(),
             self.handshakes.deadline(),
@@ -286,7 +274,11 @@ impl EventLoop {
             LoopMessage::Frontend(input) => self.step(now, input),
             LoopMessage::Accepted(accepted) => self.adopt(now, accepted),
             LoopMessage::Inside(stream, client) => self.adopt_inside(now, stream, client),
-            LoopMessage::Granted(id, lease) => self.granted(now, id, lease),
+            LoopMessage::WakeShard(index) => {
+                if self.hub.take_turn(index, ShardInput::Memory) {
+                    self.hub.journal.mark();
+                }
+            }
             LoopMessage::Found(host, found) => self.tunnels.found(&host, &found),
             LoopMessage::CloseStalled => self.close_stalled(now),
             LoopMessage::Drain => {
@@ -415,11 +407,7 @@ impl EventLoop {
                     asks.push(request);
                 }
             }
-            FrontendOutput::Shard(shard, request) => {
-                if let Some(request) = self.hold_back(shard, request) {
-                    self.ask(now, (shard, request), inputs);
-                }
-            }
+            FrontendOutput::Shard(shard, request) => self.ask(now, (shard, request), inputs),
             FrontendOutput::Quorum(input) => self.hub.step_quorum(input),
             FrontendOutput::Directory(input) => self.hub.carry([Message::Directory(input)]),
             FrontendOutput::Loggers(changes) => {
@@ -469,7 +457,6 @@ impl EventLoop {
         if self.next_sweep <= now.mono {
             self.close_idle(now);
         }
-        self.look_for_stalled(now);
     }
 
     fn connection(&mut self, id: ConnectionId) -> Option<&mut Connection> {

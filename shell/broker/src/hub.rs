@@ -17,25 +17,25 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use chronik_disk::pool::DiskPool;
 use chronik_http::Service;
+use chronik_memory::{Host, Memory, Waiter};
 use chronik_metrics::ClusterCounters;
 use chronik_model::usage::StateUsage;
 use chronik_node::{
-    Client, ClusterView, ConnectionId, DirectoryInput, FrontendId, FrontendInput, Message, Order,
+    Client, ClusterView, DirectoryInput, FetchSessions, FrontendId, FrontendInput, Message, Order,
     Quorum, QuorumInput, RemoteInput, Shard, ShardOutputs, ShardReply,
 };
 use chronik_ports::tls::TlsStore;
 use chronik_runtime::clock::Clock;
 use chronik_runtime::log;
 use chronik_runtime::sync::{lock, try_lock};
-use chronik_status::RaftReport;
+use chronik_status::{RaftReport, Stillness};
 use chronik_storage::journal::JournalStart;
 
 use crate::connection_limits::{Accepted, OpenConnections};
 use crate::inbox::Inbox;
 use crate::journal::JournalHandle;
-use crate::links::{LinkThreads, LinksHandle};
+use crate::links::LinkThreads;
 use crate::logins::LoginHandle;
-use crate::memory::{ColdReads, Lease, Memory, Waiters};
 use crate::remote::RemoteHandle;
 use crate::seat::Services;
 
@@ -50,8 +50,8 @@ pub(crate) enum LoopMessage {
     Inside(mio::net::TcpStream, Client),
     /// The host of a tunnel has been looked up.
     Found(String, std::io::Result<Vec<std::net::IpAddr>>),
-    /// A large request may be read now.
-    Granted(ConnectionId, Lease),
+    /// The memory budget wakes this shard, whose home the loop is.
+    WakeShard(usize),
     /// Somebody waits for memory: close what holds some and does not move.
     CloseStalled,
     /// Metadata was published.
@@ -88,6 +88,9 @@ pub(crate) struct Hub {
     /// What each shard wants.
     wishes: Vec<Wishes>,
     pub(crate) memory: Arc<Memory>,
+    pub(crate) sessions: Arc<FetchSessions>,
+    /// For how long each of [`Memory::waits`] has stood still. The freeze detector looks.
+    pub(crate) memory_waits: Mutex<[Stillness; 3]>,
     /// What clients keep in memory, as of the last count. No other lock is taken under it.
     pub(crate) state: Mutex<StateUsage>,
     pub(crate) connections: Arc<OpenConnections>,
@@ -101,7 +104,6 @@ pub(crate) struct Hub {
     pub(crate) logins: LoginHandle,
     /// The machine of tiered storage; a node without a bucket has none.
     pub(crate) remote: OnceLock<Arc<RemoteHandle>>,
-    cold_reads: ColdReads,
     quorum: Mutex<Option<Quorum>>,
     /// For the controller. Whoever steps it takes what others bring meanwhile.
     for_quorum: Mutex<VecDeque<QuorumInput>>,
@@ -154,6 +156,7 @@ impl Hub {
         shards: Vec<Shard>,
         journal: JournalHandle,
         memory: Arc<Memory>,
+        sessions: FetchSessions,
         events: Sender<HubEvent>,
     ) -> Self {
         let never = || AtomicU64::new(u64::MAX);
@@ -168,14 +171,10 @@ impl Hub {
             clock,
             journal,
             wishes: shards.iter().map(|_| no_wishes()).collect(),
-            shards: shards
-                .into_iter()
-                .map(|mut shard| {
-                    shard.account_with(memory.batch_keeper());
-                    Mutex::new(shard)
-                })
-                .collect(),
+            shards: shards.into_iter().map(Mutex::new).collect(),
             memory,
+            sessions: Arc::new(sessions),
+            memory_waits: Mutex::default(),
             state: Mutex::default(),
             connections: Arc::default(),
             clients: Arc::default(),
@@ -185,7 +184,6 @@ impl Hub {
             tls: Arc::default(),
             logins: LoginHandle::default(),
             remote: OnceLock::new(),
-            cold_reads: ColdReads::default(),
             quorum: Mutex::new(None),
             for_quorum: Mutex::default(),
             quorum_deadline: never(),
@@ -205,17 +203,15 @@ impl Hub {
         drop(self.pool.set(pool));
     }
 
+    /// See [`DiskPool::release_reserved_space`].
+    pub(crate) fn release_reserved_space(&self) {
+        self.pool.get().inspect(|it| it.release_reserved_space());
+    }
+
     pub(crate) fn set_loops(&self, loops: Vec<Arc<LoopHandle>>) {
-        let fetchers = self.links().map(|links| links.fetchers.clone());
-        self.memory.set_waiters(Box::new(WaitingLoops {
-            loops: loops.clone(),
-            fetchers: fetchers.unwrap_or_default(),
-        }));
-        drop(self.loops.set(loops));
-        // A fetcher may have waited for memory before the loops were there.
-        for fetcher in self.links().iter().flat_map(|links| &links.fetchers) {
-            fetcher.inbox.wake();
-        }
+        drop(self.loops.set(loops.clone()));
+        let shards = self.shards.len();
+        self.memory.set_host(Box::new(MemoryHost { loops, shards }));
     }
 
     pub(crate) fn loops(&self) -> &[Arc<LoopHandle>] {
@@ -372,26 +368,31 @@ impl Hub {
     }
 }
 
-/// Loops and fetchers, as the memory budget sees them.
+/// Takes the news of the memory budget to the loops. It steps nothing itself: the caller may hold a shard's lock.
 #[derive(Debug)]
-struct WaitingLoops {
+struct MemoryHost {
     loops: Vec<Arc<LoopHandle>>,
-    fetchers: Vec<Arc<LinksHandle>>,
+    shards: usize,
 }
 
-impl Waiters for WaitingLoops {
-    fn granted(&self, event_loop: usize, id: ConnectionId, lease: Lease) {
-        if let Some(handle) = self.loops.get(event_loop) {
-            handle.send([LoopMessage::Granted(id, lease)]);
+impl MemoryHost {
+    fn send(&self, index: usize, message: LoopMessage) {
+        self.loops[index % self.loops.len()].send([message]);
+    }
+}
+
+impl Host for MemoryHost {
+    fn wake(&self, waiter: Waiter) {
+        match waiter {
+            Waiter::Frontend(index) => {
+                self.send(index.into(), LoopMessage::Frontend(FrontendInput::Memory));
+            }
+            Waiter::Shard(index) => self.send(index.into(), LoopMessage::WakeShard(index.into())),
         }
     }
 
-    fn room(&self) {
-        for fetcher in &self.fetchers {
-            fetcher.inbox.wake();
-        }
-        for handle in &self.loops {
-            handle.wake();
-        }
+    fn reclaim(&self) {
+        (0..self.shards).for_each(|index| self.send(index, LoopMessage::WakeShard(index)));
+        (0..self.loops.len()).for_each(|index| self.send(index, LoopMessage::CloseStalled));
     }
 }

@@ -15,8 +15,10 @@ use chronik_disk::filesystem::free_bytes;
 use chronik_disk::journal_files::JournalFiles;
 use chronik_disk::journal_writers::{JournalWriters, Written};
 use chronik_disk::pacing;
-use chronik_disk::spare::{FREE_SPACE_RESERVE_BYTES, Spare};
+use chronik_disk::spare::Spare;
+use chronik_memory::{Kind, Lease};
 use chronik_metrics::JournalCounters;
+use chronik_model::usage::StateKind;
 use chronik_model::{Mono, Now, mutant};
 use chronik_node::{DirectoryInput, ShardInput, ShardReply};
 use chronik_runtime::freeze::{Beat, Role};
@@ -28,13 +30,14 @@ use chronik_storage::journal::{Commit, JournalStart, Linger, Ring, RingError, Un
 
 use crate::hub::Hub;
 use crate::links::LinksMessage;
-use crate::memory::{Kind, Lease};
 
 /// Free space is looked at whenever segments have taken this much. Another process may have taken most of it
 /// meanwhile, and to look costs a microsecond.
 const FREE_SPACE_EVERY_BYTES: u64 = 4 << 20;
 /// While the disk is full, free space is looked at this often.
 const FREE_SPACE_RETRY: Duration = Duration::from_millis(500);
+/// While the journal is written, it is checked this often that nobody has removed its file.
+const NAME_CHECK: Duration = Duration::from_secs(1);
 /// An event loop commits itself only on a disk that takes no longer for it than this.
 const QUICK_COMMIT: Duration = Duration::from_micros(500);
 /// After a longer commit the next one does not linger: a fetcher reads nothing while it writes.
@@ -253,6 +256,7 @@ pub(crate) struct Journal {
     counters: Arc<JournalCounters>,
     data_dir: PathBuf,
     spare: Spare,
+    next_name_check: Mono,
     /// What shards had when they were told of the last commit: it goes first.
     next: Waiting,
     /// Empty, with memory that is used again: what shards answer to a commit.
@@ -294,6 +298,7 @@ impl Journal {
             counters,
             data_dir,
             spare,
+            next_name_check: Mono(0),
             next: Waiting::default(),
             replies: Vec::new(),
             trimming: false,
@@ -469,7 +474,16 @@ impl Journal {
         let bytes = usize::try_from(commit.bytes()).unwrap_or(usize::MAX);
         (self.leases).push_back(self.hub.memory.take(Kind::Journal, bytes));
         let is_slow = self.underway.is_slow();
-        let commit = self.underway.begin(self.hub.clock.mono(), commit);
+        let now = self.hub.clock.mono();
+        if let Some(write) = commit
+            .writes()
+            .first()
+            .filter(|_| self.next_name_check <= now)
+        {
+            self.next_name_check = now + NAME_CHECK;
+            self.files.check_name(write.file)?;
+        }
+        let commit = self.underway.begin(now, commit);
         let done = || {
             let handle = self.handle.clone();
             move |written| handle.written(written)
@@ -545,9 +559,7 @@ impl Journal {
 
     /// Tells shards what is durable, and takes what they have next unless that `lingers`.
     fn tell_shards(&mut self, now: Now, commit: Commit, lingers: bool) {
-        for (owner, mut frame) in commit.complete(&mut self.ring) {
-            let lease = self.hub.memory.take(Kind::Batches, frame.bytes.len());
-            frame.bytes = lease.keep(frame.bytes);
+        for (owner, frame) in commit.complete(&mut self.ring) {
             let replies = &mut self.replies;
             let (hub, shard) = (&self.hub, usize::from(owner));
             if lingers {
@@ -584,12 +596,20 @@ impl Journal {
         if let Some(remote) = self.hub.remote.get().filter(|_| !self.disk_full) {
             remote.look_at_free_space();
         }
-        let Ok(free) = free_bytes(&self.data_dir) else {
+        let mut state = lock(&self.hub.state);
+        let [producers, replicas] =
+            [StateKind::Producers, StateKind::Partitions].map(|it| state.of(it).count as u64);
+        drop(state);
+        self.spare.follow_state(producers, replicas);
+        let Some((mut free, mut unpromised)) = self.free_space() else {
             return;
         };
-        let unpromised = free.saturating_sub(self.hub.memory.unwritten());
+        if unpromised < self.spare.reserve_bytes() {
+            self.hub.release_reserved_space();
+            (free, unpromised) = self.free_space().unwrap_or((free, unpromised));
+        }
         self.spare.grow(unpromised);
-        let full = unpromised < FREE_SPACE_RESERVE_BYTES;
+        let full = unpromised < self.spare.reserve_bytes();
         if full == self.disk_full {
             return;
         }
@@ -608,6 +628,12 @@ impl Journal {
             );
         }
         self.tell_all(|| ShardInput::DiskFull(full));
+    }
+
+    /// Free bytes of the disk, and those of them that the segments are not going to take.
+    fn free_space(&self) -> Option<(u64, u64)> {
+        let free = free_bytes(&self.data_dir).ok()?;
+        Some((free, free.saturating_sub(self.hub.memory.unwritten())))
     }
 
     fn fail(&mut self, error: &DiskError) {
@@ -635,7 +661,7 @@ mod tests {
     use chronik_storage::log::placement::Placement;
 
     use super::*;
-    use crate::memory::Memory;
+    use chronik_memory::Memory;
 
     /// A journal without shards, which has room for two frames.
     fn small_journal(data_dir: &Path) -> Journal {
@@ -644,7 +670,14 @@ mod tests {
         let (handle, memory) = (JournalHandle::default(), Memory::new(1 << 30, 0));
         let events = std::sync::mpsc::channel().0;
         Journal::new(
-            Arc::new(Hub::new(Clock::start(), Vec::new(), handle, memory, events)),
+            Arc::new(Hub::new(
+                Clock::start(),
+                Vec::new(),
+                handle,
+                memory,
+                Default::default(),
+                events,
+            )),
             Ring::new(id, file_count, file_bytes, JournalStart { file: 0, link }),
             JournalFiles::open(data_dir, file_count, file_bytes, 0).unwrap(),
             Arc::default(),

@@ -1,4 +1,4 @@
-//! The broker's IO: event loops, journal, links and memory, and how they start and stop. It names no service: the [`Program`]
+//! The broker's IO: event loops, journal and links, and how they start and stop. It names no service: the [`Program`]
 //! brings them.
 //!
 //! **Invariant**: no thread polls. A standalone server without connections does not wake, and one
@@ -15,7 +15,6 @@ mod journal;
 mod links;
 mod logging;
 mod logins;
-mod memory;
 mod quotas;
 mod remote;
 mod report;

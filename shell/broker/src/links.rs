@@ -61,8 +61,6 @@ pub(crate) struct Links {
     news: VecDeque<PeersInput>,
     /// Requests of Kafka's tools, which the control thread answers after each turn.
     questions: Vec<(LinkId, Bytes)>,
-    /// Fetches that wait until this node has stored enough of what earlier ones brought.
-    held_back: Vec<PeersInput>,
     /// For other machines, in order. The thread carries them after each turn.
     outbox: VecDeque<Message>,
     /// Connections with output of this turn.
@@ -118,7 +116,6 @@ impl Links {
             accepted: 0,
             news: VecDeque::new(),
             questions: Vec::new(),
-            held_back: Vec::new(),
             outbox: VecDeque::new(),
             dirty: BTreeSet::new(),
             unread: BTreeSet::new(),
@@ -137,8 +134,7 @@ impl Links {
     /// How long there is nothing to do. `until` is the thread's own deadline.
     fn timeout(&self, until: Option<Mono>) -> Option<Duration> {
         let has_work = !self.unread.is_empty() || !self.outbox.is_empty();
-        // Memory is looked at once others know that they have to wake this thread.
-        if has_work || !self.handle.inbox.may_sleep() || self.may_fetch() {
+        if has_work || !self.handle.inbox.may_sleep() {
             return Some(Duration::ZERO);
         }
         let attempts = self.attempts.values();
@@ -154,17 +150,11 @@ impl Links {
         Some(soonest.since(self.hub.clock.mono()))
     }
 
-    /// Whether Fetches wait and there is memory for their answers. The thread is woken when memory comes back.
-    fn may_fetch(&self) -> bool {
-        !self.held_back.is_empty() && self.hub.memory.has_room_for_appends()
-    }
-
     fn take_messages(&mut self) {
         let mut messages = Vec::new();
         self.handle.inbox.take(&mut messages);
         for message in messages {
             match message {
-                LinksMessage::Peers(fetch @ PeersInput::Fetch { .. }) => self.held_back.push(fetch),
                 LinksMessage::Peers(input) => self.news.push_back(input),
                 LinksMessage::Quorum(input) => self.outbox.push_back(Message::Quorum(input)),
                 LinksMessage::Found(host, found) => self.found(&host, &found),
@@ -175,9 +165,6 @@ impl Links {
                     self.hub.event(HubEvent::LinksEnded);
                 }
             }
-        }
-        if self.may_fetch() {
-            self.news.extend(self.held_back.drain(..));
         }
         self.tell();
     }
@@ -279,7 +266,8 @@ impl Links {
                 self.troubles.follow(&roster.peers);
             }
             let mut outputs = Vec::new();
-            self.machine.step(self.hub.clock.now(), input, &mut outputs);
+            self.machine
+                .step(self.hub.clock.uncorrected(), input, &mut outputs);
             for output in outputs {
                 match output {
                     PeersOutput::Connect(id, address) => self.connect(id, address),
@@ -292,6 +280,7 @@ impl Links {
                         self.forget(id);
                     }
                     PeersOutput::Message(message) => self.outbox.push_back(message),
+                    PeersOutput::Time(time) => self.hub.clock.follow(time),
                 }
             }
         }

@@ -38,7 +38,7 @@ pub(crate) struct Reporter {
 impl Reporter {
     pub(crate) fn report(&mut self) -> Report {
         let (shards, vitals) = (self.shards(), self.vitals());
-        let (hub, now) = (&self.hub, self.hub.clock.now());
+        let (hub, now) = (&self.hub, self.hub.clock.uncorrected());
         let view = hub.view();
         // A single server has no control thread, and leads its quorum of one.
         let applied = view
@@ -54,6 +54,7 @@ impl Reporter {
                 committed: applied,
                 ..RaftReport::default()
             });
+        let waits = *lock(&hub.memory_waits);
         let state = StateReport::all_of(&lock(&hub.state));
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -70,6 +71,7 @@ impl Reporter {
             raft: lock(&hub.raft).clone().or(alone).unwrap_or_default(),
             shards,
             frozen: freeze::frozen(),
+            starved_seconds: waits.iter().filter_map(|it| it.frozen_seconds()).max(),
             vitals,
             state,
             mirrors: hub.services.all().flat_map(|it| it.mirrors()).collect(),

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 
 use chronik_client::Login;
 use chronik_http::{ClientQuestion, Node, Service};
+use chronik_memory::{Kind, Lease};
 use chronik_metrics::Sources;
 use chronik_model::NodeId;
 use chronik_node::{
@@ -21,7 +22,6 @@ use chronik_settings::Place;
 use chronik_status::Report;
 
 use crate::hub::{Hub, LoopMessage};
-use crate::memory::{Kind, Lease};
 use crate::report::Reporter;
 
 /// The services of this node, and what the hot path notes for them.
@@ -127,11 +127,11 @@ impl Node for OwnNode {
     }
 
     fn lease(&self, bytes: usize) -> Box<dyn chronik_http::Lease> {
-        Box::new(self.hub.memory.take(Kind::Searches, bytes))
+        Box::new(ServiceLease(self.hub.memory.take(Kind::Searches, bytes)))
     }
 
     fn lease_for_body(&self) -> Box<dyn chronik_http::Lease> {
-        Box::new(self.hub.memory.take(Kind::HttpBodies, 0))
+        Box::new(ServiceLease(self.hub.memory.take(Kind::HttpBodies, 0)))
     }
 
     fn memory_limit_bytes(&self) -> u64 {
@@ -181,8 +181,12 @@ impl Node for OwnNode {
     }
 }
 
-impl chronik_http::Lease for Lease {
+/// Memory that a service holds.
+#[derive(Debug)]
+struct ServiceLease(Lease);
+
+impl chronik_http::Lease for ServiceLease {
     fn resize(&mut self, bytes: u64) {
-        Self::resize(self, bytes);
+        self.0.resize(bytes);
     }
 }

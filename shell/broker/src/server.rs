@@ -147,7 +147,7 @@ fn serve(
     if config.is_ephemeral {
         chronik_disk::durability::give_up();
     }
-    let clock = Clock::start();
+    let clock = Clock::of_node();
     let open = |config: &mut ServerConfig| {
         let stores = tls::load(config, clock.now().wall_ms / 1_000);
         let stores = stores.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;

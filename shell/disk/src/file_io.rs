@@ -148,6 +148,20 @@ pub(crate) fn is_cached(file: &File, range: Range<u64>) -> bool {
     })
 }
 
+/// Checks that an open file still has this name. Writes and syncs succeed after another process has removed or moved it,
+/// but no start would find what they wrote.
+///
+/// # Errors
+/// [`io::ErrorKind::NotFound`] if it has not.
+pub(crate) fn check_name(file: &File, path: &Path) -> io::Result<()> {
+    use std::os::unix::fs::MetadataExt;
+    if fs::metadata(path)?.ino() == file.metadata()?.ino() {
+        return Ok(());
+    }
+    let detail = "another file has taken its name";
+    Err(io::Error::new(ErrorKind::NotFound, detail))
+}
+
 /// Makes the names in a directory durable.
 ///
 /// # Errors

@@ -1,7 +1,7 @@
 //! Open files of one data directory: least recently used closed first, never one whose content is
 //! not synced, and a sync that failed is never forgotten.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::ops::Bound;
@@ -15,7 +15,7 @@ use rustix::io::Errno;
 
 use super::durability::sync_data;
 use super::file_io::{self, disk_error, parent, sync_directory, sync_error, with_ancestors};
-use super::together;
+use super::{reservation, together};
 
 /// Oldest files looked at for one that can be closed without a sync.
 const EVICTION_CANDIDATES: usize = 32;
@@ -47,9 +47,10 @@ pub(crate) struct FileTable {
     /// Files whose sync failed: the kernel reports that once and takes the pages for clean, so only
     /// this keeps a later sync from succeeding over lost bytes.
     lost: BTreeMap<Arc<str>, DiskError>,
-    /// Directories synced since the last name was made in them. One that an earlier process made is
-    /// not in here either: that process may have died before its sync.
-    synced_directories: BTreeSet<String>,
+    /// Directories whose sync has begun since the last name was made in them, each with the number of its plan until that is
+    /// done. One that an earlier process made is not in here either: that process may have died before its sync.
+    synced_directories: BTreeMap<Arc<str>, Option<u64>>,
+    last_plan: u64,
 }
 
 #[derive(Debug)]
@@ -57,12 +58,17 @@ struct OpenFile {
     file: Arc<File>,
     /// Changed since the last sync began.
     dirty: bool,
+    /// Changed since its reserved space was last given back.
+    has_grown: bool,
+    /// The filesystem allowed no more when it was opened.
+    is_read_only: bool,
     used: u64,
 }
 
 /// A sync that was begun: [`SyncPlan::run`] does it, [`FileTable::finish_sync`] notes the outcome.
 #[derive(Debug)]
 pub(crate) struct SyncPlan {
+    number: u64,
     root: Arc<Path>,
     path: String,
     file: Arc<File>,
@@ -73,9 +79,11 @@ impl SyncPlan {
     /// Makes the file's content durable, then its name, then its directories' names.
     ///
     /// # Errors
-    /// One of the syncs failed.
+    /// One of the syncs failed, or the file has lost its name.
     pub(crate) fn run(&self) -> Result<(), DiskError> {
         sync_data(&self.file).map_err(|error| sync_error(&self.path, &error))?;
+        file_io::check_name(&self.file, &self.root.join(&self.path))
+            .map_err(|error| disk_error(&self.path, &error))?;
         for directory in &self.directories {
             sync_directory(&self.root.join(directory))
                 .map_err(|error| sync_error(directory, &error))?;
@@ -94,7 +102,8 @@ impl FileTable {
             by_use: BTreeMap::new(),
             last_use: 0,
             lost: BTreeMap::new(),
-            synced_directories: BTreeSet::new(),
+            synced_directories: BTreeMap::new(),
+            last_plan: 0,
         }
     }
 
@@ -114,6 +123,9 @@ impl FileTable {
     /// The file is absent, or can not be opened or made.
     pub(crate) fn open(&mut self, path: &str, access: Access) -> Result<Arc<File>, DiskError> {
         let dirty = access != Access::Read;
+        if dirty && self.open.get(path).is_some_and(|open| open.is_read_only) {
+            self.close(path);
+        }
         if let Some(file) = self.touch(path, dirty) {
             return Ok(file);
         }
@@ -121,7 +133,13 @@ impl FileTable {
         let mut options = File::options();
         options.read(true).write(true);
         let existing = self.with_room(|| options.open(&full_path));
+        let is_refused = |error: &io::Error| error.kind() == ErrorKind::ReadOnlyFilesystem;
+        let is_read_only = !dirty && existing.as_ref().is_err_and(is_refused);
         let file = match existing {
+            // A filesystem turns read-only after an error, and its records can still be saved.
+            Err(_) if is_read_only => self
+                .with_room(|| File::open(&full_path))
+                .map_err(|error| disk_error(path, &error))?,
             Err(error) if error.kind() == ErrorKind::NotFound && access == Access::Create => {
                 self.create(path)?
             }
@@ -138,6 +156,8 @@ impl FileTable {
             OpenFile {
                 file: Arc::clone(&file),
                 dirty,
+                has_grown: dirty,
+                is_read_only,
                 used: self.last_use,
             },
         );
@@ -155,9 +175,18 @@ impl FileTable {
         self.open.len() <= self.capacity
     }
 
+    /// The files that were changed since the last call.
+    pub(crate) fn take_grown(&mut self) -> Vec<Arc<File>> {
+        let grown = self.open.values_mut();
+        let grown =
+            grown.filter_map(|open| std::mem::take(&mut open.has_grown).then_some(&open.file));
+        grown.cloned().collect()
+    }
+
     fn touch(&mut self, path: &str, dirty: bool) -> Option<Arc<File>> {
         let open = self.open.get_mut(path)?;
         open.dirty |= dirty;
+        open.has_grown |= dirty;
         let key = self.by_use.remove(&open.used)?;
         self.last_use += 1;
         open.used = self.last_use;
@@ -207,12 +236,17 @@ impl FileTable {
 
     /// Like [`Self::plan_sync`] for a file that is not in the table.
     pub(crate) fn plan_sync_of(&mut self, path: &str, file: Arc<File>) -> SyncPlan {
-        // Taken for synced from here on, so that a name made meanwhile asks for another sync.
-        let directories = with_ancestors(parent(path))
-            .filter(|directory| self.synced_directories.insert((*directory).to_owned()))
-            .map(str::to_owned)
-            .collect();
+        self.last_plan += 1;
+        let (number, mut directories) = (self.last_plan, Vec::new());
+        for directory in with_ancestors(parent(path)) {
+            // A sync that another thread has only begun proves nothing yet.
+            let plan = self.synced_directories.entry(directory.into());
+            if plan.or_insert(Some(number)).is_some() {
+                directories.push(directory.to_owned());
+            }
+        }
         SyncPlan {
+            number,
             root: Arc::clone(&self.root),
             path: path.to_owned(),
             file,
@@ -229,10 +263,17 @@ impl FileTable {
         plan: &SyncPlan,
         result: Result<(), DiskError>,
     ) -> Result<(), DiskError> {
-        if let Err(error) = &result {
-            for directory in &plan.directories {
-                self.synced_directories.remove(directory);
+        for directory in &plan.directories {
+            // A name that was made meanwhile has removed the entry, and asks for another sync.
+            match self.synced_directories.get_mut(directory.as_str()) {
+                Some(own) if *own == Some(plan.number) && result.is_ok() => *own = None,
+                Some(own) if *own == Some(plan.number) => {
+                    self.synced_directories.remove(directory.as_str());
+                }
+                Some(_) | None => {}
             }
+        }
+        if let Err(error) = &result {
             self.lost.insert(plan.path.as_str().into(), error.clone());
         }
         result
@@ -255,14 +296,10 @@ impl FileTable {
         for path in keys_with_prefix(&self.lost, &prefix) {
             self.lost.remove(&path);
         }
-        let later = self.synced_directories.range(prefix.clone()..);
-        let below: Vec<String> = later
-            .take_while(|path| path.starts_with(&prefix))
-            .cloned()
-            .collect();
-        for path in below.iter().map(String::as_str).chain([directory]) {
-            self.synced_directories.remove(path);
+        for path in keys_with_prefix(&self.synced_directories, &prefix) {
+            self.synced_directories.remove(&path);
         }
+        self.synced_directories.remove(directory);
         self.synced_directories.remove(parent(directory));
     }
 
@@ -344,6 +381,9 @@ impl FileTable {
     /// nobody.
     fn evict(&mut self, path: &Arc<str>) {
         let Some(open) = self.close(path) else { return };
+        if open.has_grown && Arc::strong_count(&open.file) == 1 {
+            reservation::release(&open.file);
+        }
         if open.dirty
             && let Err(error) = sync_data(&open.file)
         {

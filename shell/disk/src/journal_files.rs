@@ -121,6 +121,20 @@ impl JournalFiles {
         }
     }
 
+    /// Checks that a file which was written still has its name, so that a start finds it.
+    ///
+    /// # Errors
+    /// Another process has removed or moved it.
+    pub fn check_name(&self, index: usize) -> Result<(), DiskError> {
+        let Some(Some(RingFile::Direct(file) | RingFile::Buffered(file))) = self.files.get(index)
+        else {
+            return Ok(());
+        };
+        let path = ring_path(index);
+        super::file_io::check_name(file, &self.ring.data_dir.join(&path))
+            .map_err(|error| disk_error(&path, &error))
+    }
+
     fn claim(&self, write: &RingWrite) -> Result<(), DiskError> {
         let length: u64 = write.buffers.iter().map(|buffer| buffer.len() as u64).sum();
         let end = write.position.saturating_add(length);

@@ -17,6 +17,7 @@ pub mod pool;
 pub mod pre_writer;
 mod reclaimer;
 mod reservation;
+mod schedule;
 pub mod secrets;
 pub mod spare;
 mod staging;

@@ -16,10 +16,13 @@ use super::background::Background;
 use super::file_io::{self, disk_error};
 use super::file_table::{Access, FileTable, SyncPlan};
 use super::reclaimer::{self, Reclaimer};
+use super::schedule::Work;
 use super::{pacing, reservation};
 
 /// Largest index file that is read back.
 const MAX_INDEX_BYTES: u64 = 256 << 20;
+/// A segment that grows is checked for its name after so many bytes, and at each sync.
+const NAME_CHECK_BYTES: u64 = 256 << 10;
 /// Shorter ranges are read.
 const MIN_PINNED_BYTES: u64 = 32 << 10;
 
@@ -30,6 +33,7 @@ const MIN_PINNED_BYTES: u64 = 32 << 10;
 pub(super) fn execute(
     files: &Mutex<FileTable>,
     background: &Background,
+    work: Work,
     op: DiskOp,
 ) -> Result<DiskData, DiskError> {
     match op {
@@ -38,7 +42,14 @@ pub(super) fn execute(
             position,
             buffers,
             urgent,
-        } => write(files, background, &file, position, &buffers, urgent).map(|()| DiskData::Done),
+        } => {
+            let pace = if urgent {
+                Pace::Later(background)
+            } else {
+                Pace::Now(work)
+            };
+            write(files, &file, position, &buffers, pace).map(|()| DiskData::Done)
+        }
         DiskOp::Sync { file } => {
             let plan = lock(files).plan_sync(&file.log_path())?;
             sync(files, &plan).map(|()| DiskData::Done)
@@ -47,13 +58,13 @@ pub(super) fn execute(
             file,
             selection,
             may_pin,
-        } => read_batches(files, &file, &selection, may_pin),
-        DiskOp::FindTimestamp { file, query } => {
-            with_reader(files, &file, |read| select::find_timestamp(&query, read))
-                .map(DiskData::Timestamp)
-        }
+        } => read_batches(files, work, &file, &selection, may_pin),
+        DiskOp::FindTimestamp { file, query } => with_reader(files, work, &file, |read| {
+            select::find_timestamp(&query, read)
+        })
+        .map(DiskData::Timestamp),
         DiskOp::Compact { file, mut step } => {
-            with_reader(files, &file, |read| step.run(read))?;
+            with_reader(files, work, &file, |read| step.run(read))?;
             Ok(DiskData::Compacted(step))
         }
         DiskOp::WriteIndex {
@@ -63,7 +74,10 @@ pub(super) fn execute(
             bytes,
         } => {
             let segment = lock(files).opened(&file.log_path());
-            segment.inspect(|segment| reservation::release(segment, segment_bytes));
+            let is_whole = |it: &Arc<File>| it.metadata().is_ok_and(|it| it.len() == segment_bytes);
+            segment
+                .filter(is_whole)
+                .inspect(|it| reservation::release(it));
             write_index(files, &file.index_path(kind), &bytes).map(|()| DiskData::Done)
         }
         DiskOp::ReadIndex { file, kind, .. } => {
@@ -98,6 +112,7 @@ pub(super) fn execute(
 /// next: it is read ahead here, or when the range of the file has been sent.
 fn read_batches(
     files: &Mutex<FileTable>,
+    work: Work,
     file: &FileKey,
     selection: &Selection,
     may_pin: bool,
@@ -107,9 +122,13 @@ fn read_batches(
     if may_pin && let Some(pinned) = pin(Arc::clone(&handle), selection) {
         return Ok(DiskData::Pinned(pinned));
     }
-    let selected = with_reader(files, file, |read| select::read_batches(selection, read))?;
+    let selected = with_reader(files, work, file, |read| {
+        select::read_batches(selection, read)
+    })?;
     let end = selected.position + selected.bytes.len() as u64;
-    pacing::read_ahead(&handle, end);
+    if !selected.is_next_too_large {
+        pacing::read_ahead(&handle, end);
+    }
     Ok(DiskData::Batches(selected))
 }
 
@@ -143,29 +162,43 @@ fn sync_names(files: &Mutex<FileTable>, directory: &str) -> Result<(), DiskError
     }
 }
 
-/// Appends to a segment. An `urgent` write runs in an event loop, which must not wait for the pacer.
+/// When written bytes are given to the disk.
+#[derive(Clone, Copy)]
+enum Pace<'a> {
+    Now(Work),
+    /// By another thread: an event loop must not wait for the pacer.
+    Later(&'a Background),
+}
+
+/// Appends to a segment. Only its first bytes make the file: later ones would lie behind a hole.
 fn write(
     files: &Mutex<FileTable>,
-    background: &Background,
     file: &FileKey,
     position: u64,
     buffers: &[Bytes],
-    urgent: bool,
+    pace: Pace<'_>,
 ) -> Result<(), DiskError> {
     let path = file.log_path();
     let full_path = || lock(files).full_path(&path);
     let failed = |error| disk_error(&path, &error);
-    let handle = lock(files).open(&path, Access::Create)?;
+    let access = if position == 0 {
+        Access::Create
+    } else {
+        Access::Change
+    };
+    let handle = lock(files).open(&path, access)?;
     let length = buffers.iter().map(|buffer| buffer.len() as u64).sum();
-    reservation::reserve(&handle, position, length);
-    if !urgent {
-        return pacing::append(&handle, &full_path(), position, buffers).map_err(failed);
+    if !pacing::completed(position, length, NAME_CHECK_BYTES).is_empty() {
+        file_io::check_name(&handle, &full_path()).map_err(failed)?;
     }
-    file_io::write_all_at(&handle, position, buffers).map_err(failed)?;
-    background
-        .write_out
-        .written(&handle, full_path, position, length);
-    Ok(())
+    reservation::reserve(&handle, position, length);
+    match pace {
+        Pace::Now(work) => pacing::append(work, &handle, &full_path(), position, buffers),
+        Pace::Later(background) => file_io::write_all_at(&handle, position, buffers).map(|()| {
+            (background.write_out).written(&handle, full_path, position, length);
+        }),
+    }
+    .map_err(failed)
 }
 
 fn sync(files: &Mutex<FileTable>, plan: &SyncPlan) -> Result<(), DiskError> {
@@ -187,6 +220,7 @@ pub(crate) fn pin(file: Arc<File>, selection: &Selection) -> Option<PinnedFile> 
 
 fn with_reader<T>(
     files: &Mutex<FileTable>,
+    work: Work,
     file: &FileKey,
     select: impl FnOnce(&mut select::ReadAt<'_>) -> Result<T, ReadFailure>,
 ) -> Result<T, DiskError> {
@@ -194,7 +228,7 @@ fn with_reader<T>(
     let handle = lock(files).open(&path, Access::Read)?;
     let full_path = lock(files).full_path(&path);
     let selected = select(&mut |position, length| {
-        let read = pacing::read_at(&handle, &full_path, position, length).map(Bytes::from);
+        let read = pacing::read_for(work, &handle, &full_path, position, length).map(Bytes::from);
         read.map_err(|error| ReadFailure::Disk(disk_error(&path, &error)))
     });
     selected.map_err(|failure| match failure {

@@ -12,7 +12,7 @@ use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::{Arc, LazyLock, Mutex};
+use std::sync::{Arc, Condvar, LazyLock, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,11 +24,15 @@ use rustix::fs::{Advice, fadvise};
 
 use super::durability::is_given_up;
 use super::file_io;
+use super::schedule::Work;
 
 /// Never locked while the disk is waited for: commits tell it their times.
 static PACER: LazyLock<Mutex<Pacer<Piece>>> = LazyLock::new(Mutex::default);
-/// Held by the one thread that waits for room in the window.
-static ADMISSION: Mutex<()> = Mutex::new(());
+/// By [`Work`]: held by the one thread that stands in line for it. So a piece waits for at most one of each other kind of
+/// work, however many threads that has.
+static SPEAKERS: [Mutex<()>; Work::ALL.len()] = [const { Mutex::new(()) }; Work::ALL.len()];
+/// That line: the numbers that were drawn, and those that were served.
+static LINE: (Mutex<(u64, u64)>, Condvar) = (Mutex::new((0, 0)), Condvar::new());
 static CLOCK: LazyLock<Clock> = LazyLock::new(Clock::start);
 
 /// Bytes of a file that are on their way between the page cache and the disk.
@@ -66,10 +70,21 @@ pub(crate) fn piece_bytes() -> u64 {
 /// # Errors
 /// The operating system's.
 pub fn read_at(file: &File, path: &Path, position: u64, length: usize) -> io::Result<Vec<u8>> {
+    read_for(Work::Readers, file, path, position, length)
+}
+
+/// [`read_at`] for any kind of work.
+pub(crate) fn read_for(
+    work: Work,
+    file: &File,
+    path: &Path,
+    position: u64,
+    length: usize,
+) -> io::Result<Vec<u8>> {
     let end = position.saturating_add(length as u64);
     let range = position..end.min(file.metadata()?.len());
     if !range.is_empty() && !file_io::is_cached(file, range.clone()) {
-        transfer(file, path, range, Direction::Read);
+        transfer(work, file, path, range, Direction::Read);
     }
     file_io::read_at(file, position, length)
 }
@@ -84,27 +99,38 @@ pub fn read_ahead(file: &File, position: u64) {
 ///
 /// # Errors
 /// As [`file_io::write_all_at`].
-pub(crate) fn append(file: &File, path: &Path, position: u64, buffers: &[Bytes]) -> io::Result<()> {
+pub(crate) fn append(
+    work: Work,
+    file: &File,
+    path: &Path,
+    position: u64,
+    buffers: &[Bytes],
+) -> io::Result<()> {
     let length: u64 = buffers.iter().map(|buffer| buffer.len() as u64).sum();
     if length < MIN_BULK_BYTES {
         // Small writes gather in the page cache until they fill a piece.
         file_io::write_all_at(file, position, buffers)?;
-        write_out(file, path, completed(position, length, MIN_PIECE_BYTES));
+        write_out(
+            work,
+            file,
+            path,
+            completed(position, length, MIN_PIECE_BYTES),
+        );
         return Ok(());
     }
     // Each piece is a write of its own. The kernel makes pages as large as the write, and gives the disk only whole ones.
     for piece in pieces(position..position + length) {
         let slices = slices(buffers, piece.start - position..piece.end - position);
         file_io::write_all_at(file, piece.start, &slices)?;
-        write_out(file, path, piece);
+        write_out(work, file, path, piece);
     }
     Ok(())
 }
 
 /// Has the disk write a range that is in the page cache.
-pub(crate) fn write_out(file: &File, path: &Path, range: Range<u64>) {
+pub(crate) fn write_out(work: Work, file: &File, path: &Path, range: Range<u64>) {
     if !is_given_up() {
-        transfer(file, path, range, Direction::Write);
+        transfer(work, file, path, range, Direction::Write);
     }
 }
 
@@ -122,11 +148,12 @@ pub(crate) const fn completed(position: u64, length: u64, part_bytes: u64) -> Ra
 }
 
 /// Begins each piece of a range as soon as the window has room for it.
-fn transfer(file: &File, path: &Path, range: Range<u64>, direction: Direction) {
+fn transfer(work: Work, file: &File, path: &Path, range: Range<u64>, direction: Direction) {
     for range in pieces(range) {
         let bytes = range.end - range.start;
         let blocker = || lock(&PACER).blocker(bytes).cloned();
-        let _admission = lock(&ADMISSION);
+        let _speaker = lock(&SPEAKERS[work as usize]);
+        let _turn = Admission::wait();
         while let Some(oldest) = blocker() {
             oldest.wait();
             lock(&PACER).end_oldest(CLOCK.mono());
@@ -138,6 +165,30 @@ fn transfer(file: &File, path: &Path, range: Range<u64>, direction: Direction) {
             direction,
         };
         lock(&PACER).begin(CLOCK.mono(), piece, bytes);
+    }
+}
+
+/// The turn of the one thread that waits for room in the window. A lock would not do: a thread that takes it again at once
+/// comes before those that have waited.
+struct Admission;
+
+impl Admission {
+    fn wait() -> Self {
+        let mut numbers = lock(&LINE.0);
+        let own = numbers.0;
+        numbers.0 += 1;
+        drop(LINE.1.wait_while(numbers, |(_, served)| *served != own));
+        Self
+    }
+}
+
+impl Drop for Admission {
+    fn drop(&mut self) {
+        let mut numbers = lock(&LINE.0);
+        numbers.1 += 1;
+        if numbers.0 != numbers.1 {
+            LINE.1.notify_all();
+        }
     }
 }
 
@@ -224,7 +275,7 @@ mod tests {
         let mut expected = Vec::new();
         for sizes in [[0, 0, 0], [5, 0, 9], [262_130, 1, 5_000_000], [70_000; 3]] {
             let buffers = sizes.map(|size| rest.split_to(size));
-            append(file, path, expected.len() as u64, &buffers).unwrap();
+            append(Work::Writes, file, path, expected.len() as u64, &buffers).unwrap();
             expected.extend(buffers.concat());
         }
         drop_from_cache(file);

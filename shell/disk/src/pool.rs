@@ -1,126 +1,167 @@
-//! Threads that carry out operations on segment files, those of one log in order.
+//! Threads that carry out operations on segment files, in the order of the [`Schedule`].
 //!
-//! A log belongs to one worker by its id. The worker takes operations from its queue one by one. It reads and
-//! writes itself, and hands over what waits for the disk to settle to a thread beside it: later reads and writes
-//! overtake that, unless it changes what is there (`Turn`).
-//!
-//! An urgent write may be carried out by the caller instead, but only while the worker has nothing
-//! of that log, queued or under way; and until it is done, the worker takes nothing of that log.
+//! Each kind of [`Work`] has one thread. It gets more while operations are ready and all its threads are busy, and loses them
+//! again after some idle seconds. So a disk that takes long for each operation has many under way, and a quick one few.
 //!
 //! ```text
-//!  event loops --submit--> [ queue | logs busy | logs held ] --> worker thread --> settling thread
-//!       |                             |                               |                  |
-//!       +-- execute_inline -- free? --+                               |                  |
-//!       |                                                             |                  |
-//!       +-----------------> [ table of open files ] <-----------------+------------------+
+//!  shards --submit--> [ schedule ] --> threads of each kind of work --+
+//!     |                    |                                          +--> [ table of open files ]
+//!     +-- execute_inline --+-- is nothing in the way? ----------------+
 //! ```
 //!
-//! The queue has no limit of its own: each requesting machine has a limited number of operations
-//! outstanding.
+//! The schedule has no limit of its own: each requesting machine has a limited number of operations outstanding.
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
-use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, TryLockError};
-use std::thread::{self, JoinHandle};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, RwLock};
+use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
 use chronik_model::LogId;
 use chronik_runtime::freeze::{Beat, Role};
 use chronik_runtime::log;
-use chronik_runtime::sync::lock;
+use chronik_runtime::sync::{lock, try_lock};
 use chronik_storage::disk::DiskError;
-use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest, Turn};
+use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest};
 
 use super::background::Background;
 use super::file_table::FileTable;
-use super::{operations, pacing};
+use super::schedule::{Job, JobId, Schedule, Work};
+use super::{operations, pacing, reservation};
 
-/// Workers of a pool where nothing else is asked for.
-pub const DEFAULT_WORKERS: usize = 2;
-/// Writes that take less than this in all are told together. One that waits for the pacer takes longer.
-const MAX_HOLD: Duration = Duration::from_millis(1);
+/// A thread that had nothing to do for this long ends, unless it is the last one of its work.
+const IDLE_TIME: Duration = Duration::from_secs(5);
 
-/// Told on a pool thread which operations of which shard are done.
-pub type Complete = Arc<dyn Fn(usize, Vec<DiskDone>) + Send + Sync>;
+/// Told on a pool thread that an operation of a shard is done. Those that waited for it begin when this returns.
+pub type Complete = Box<dyn Fn(usize, DiskDone) + Send + Sync>;
 
-/// The pool. Dropping it carries out what is queued, syncs what is dirty and joins the threads.
+/// How many threads a pool may have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PoolSize {
+    /// `chronik.disk.threads`: the most for each kind of work that somebody waits for.
+    pub threads: usize,
+    /// `chronik.cores`.
+    pub cores: usize,
+}
+
+impl PoolSize {
+    fn most_threads(self, work: Work) -> usize {
+        let threads = match work {
+            Work::Acks | Work::Replicas | Work::Readers => self.threads,
+            // They copy into the page cache, which takes a core each.
+            Work::Writes => (self.cores / 4).max(2).min(self.threads),
+            // A commit waits at the disk behind all of these.
+            Work::Syncs => self.threads / 4,
+            Work::Compaction => 1,
+        };
+        threads.max(1)
+    }
+}
+
+/// The pool. Dropping it carries out what is queued, and syncs what is dirty.
+pub struct DiskPool(Arc<Shared>);
+
+struct Shared {
+    state: Mutex<State>,
+    /// Wakes a compaction that pauses, and a pool that stops.
+    changed: Condvar,
+    files: Mutex<FileTable>,
+    /// Writes share it. Who has it alone knows where each file ends.
+    growth: RwLock<()>,
+    size: PoolSize,
+    background: Background,
+    complete: Complete,
+}
+
 #[derive(Debug)]
-pub struct DiskPool {
-    workers: Vec<Arc<Worker>>,
-    threads: Vec<JoinHandle<()>>,
+struct State {
+    schedule: Schedule,
+    /// By [`Work`].
+    crews: [Crew; Work::ALL.len()],
+    /// The step of a compaction after which its thread pauses.
+    pausing: Option<JobId>,
+    is_stopping: bool,
+}
+
+/// The threads of one kind of work.
+#[derive(Debug, Default)]
+struct Crew {
+    threads: usize,
+    /// Those that carry out an operation.
+    busy: usize,
+    /// Those that sleep. The last one is woken first, so that the others can end.
+    idle: Vec<Thread>,
+}
+
+impl fmt::Debug for DiskPool {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("DiskPool").field(&self.0.state).finish()
+    }
 }
 
 impl DiskPool {
-    /// Starts `workers` (at least one) on the directory `data_dir`. Each keeps up to `open_files` segments open.
+    /// Starts a pool on the directory `data_dir`, which keeps up to `open_files` segments open.
     ///
     /// # Errors
     /// A thread can not be started.
     pub fn start(
-        workers: usize,
+        size: PoolSize,
         data_dir: PathBuf,
         complete: Complete,
         open_files: usize,
     ) -> io::Result<Self> {
-        let root = data_dir.into();
-        let mut pool = Self {
-            workers: Vec::new(),
-            threads: Vec::new(),
-        };
-        let background = Background::start()?;
-        for index in 0..workers.max(1) {
-            let worker = Arc::new(Worker {
-                queue: Mutex::new(Queue::default()),
-                changed: Condvar::new(),
-                files: Mutex::new(FileTable::new(Arc::clone(&root), open_files)),
-                background: background.clone(),
-                complete: Arc::clone(&complete),
-            });
-            pool.workers.push(Arc::clone(&worker));
-            let (settling, handed_over) = channel();
-            let thread = thread::Builder::new().name(format!("settle-{index}"));
-            let beside = Arc::clone(&worker);
-            pool.threads
-                .push(thread.spawn(move || beside.settle(&handed_over))?);
-            let thread = thread::Builder::new().name(format!("disk-{index}"));
-            pool.threads
-                .push(thread.spawn(move || worker.run(&settling))?);
+        let pool = Self(Arc::new(Shared {
+            state: Mutex::new(State {
+                schedule: Schedule::default(),
+                crews: Default::default(),
+                pausing: None,
+                is_stopping: false,
+            }),
+            changed: Condvar::new(),
+            files: Mutex::new(FileTable::new(data_dir.into(), open_files)),
+            growth: RwLock::new(()),
+            size,
+            background: Background::start()?,
+            complete,
+        }));
+        for work in Work::ALL {
+            pool.0.add_thread(&mut lock(&pool.0.state), work)?;
         }
         Ok(pool)
     }
 
-    /// Queues operations of one shard. Those of one log are carried out in the order given, behind
-    /// those submitted before.
-    pub fn submit(&self, shard: usize, requests: Vec<DiskRequest>) {
-        let mut shares: Vec<Vec<Job>> = Vec::new();
-        shares.resize_with(self.workers.len(), Vec::new);
+    /// Queues operations of one shard, behind those submitted before. The writes and syncs of the `hurried` logs become urgent.
+    pub fn submit(&self, shard: usize, requests: Vec<DiskRequest>, hurried: &[LogId]) {
+        let mut state = lock(&self.0.state);
         for request in requests {
-            if let Some(share) = shares.get_mut(self.place(request.op.log_id())) {
-                share.push(Job { shard, request });
-            }
+            state.schedule.push(Job { shard, request });
         }
-        for (worker, share) in self.workers.iter().zip(shares) {
-            if !share.is_empty() {
-                worker.enqueue(lock(&worker.queue), share);
-            }
-        }
+        hurried.iter().for_each(|it| state.schedule.hurry(*it));
+        self.0.call_threads(state);
     }
 
     /// Carries out an urgent write in the calling thread and returns its outcome.
     ///
     /// `None`: it was queued as by [`Self::submit`], because it has to wait for an earlier operation
     /// of its log, because opening its file could block on a sync, or because it is no write.
-    /// Execution is in order in either case; but an earlier operation's completion, already handed
-    /// to the callback, may be looked at later than the outcome returned here.
     #[inline]
     pub fn execute_inline(&self, shard: usize, request: DiskRequest) -> Option<DiskDone> {
-        let log_id = request.op.log_id();
-        let worker = self.workers.get(self.place(log_id))?;
-        let request = worker.claim(shard, request)?;
-        let result = worker.execute(request.op);
-        worker.release(log_id);
+        let is_quick = matches!(&request.op, DiskOp::Write { file, .. }
+            if try_lock(&self.0.files).is_some_and(|it| it.has_room_for(&file.log_path())));
+        let begin = || {
+            lock(&self.0.state)
+                .schedule
+                .begin_write(request.op.log_id())
+        };
+        let Some(id) = is_quick.then(begin).flatten() else {
+            self.submit(shard, vec![request], &[]);
+            return None;
+        };
+        let result = self.0.execute(Work::Acks, request.op);
+        let mut state = lock(&self.0.state);
+        state.schedule.finish(id);
+        self.0.call_threads(state);
         Some(DiskDone {
             token: request.token,
             result,
@@ -139,8 +180,7 @@ impl DiskPool {
         else {
             return None;
         };
-        let worker = self.workers.get(self.place(file.log_id))?;
-        let mut files = worker.files.try_lock().ok()?;
+        let mut files = try_lock(&self.0.files)?;
         let opened = files
             .opened(&file.log_path())
             .filter(|_| files.may_lend())?;
@@ -152,298 +192,153 @@ impl DiskPool {
         })
     }
 
-    fn place(&self, log_id: LogId) -> usize {
-        // Ids are dealt in sequence, so the remainder spreads them evenly.
-        usize::try_from(log_id.0 % self.workers.len().max(1) as u64).unwrap_or_default()
+    /// Gives back the space behind the ends of the segments that have grown since the last call. We reserve some there, and
+    /// XFS reserves more by itself. No segment is written meanwhile.
+    pub fn release_reserved_space(&self) {
+        let _no_writes = (self.0.growth.write()).unwrap_or_else(PoisonError::into_inner);
+        let grown = lock(&self.0.files).take_grown();
+        grown.iter().for_each(|file| reservation::release(file));
     }
 }
 
 impl Drop for DiskPool {
     fn drop(&mut self) {
-        for worker in &self.workers {
-            lock(&worker.queue).stopping = true;
-            worker.changed.notify_one();
-        }
-        for thread in self.threads.drain(..) {
-            if thread.join().is_err() {
-                log!(ERROR, "a disk thread panicked");
-            }
-        }
-    }
-}
-
-struct Worker {
-    queue: Mutex<Queue>,
-    /// Something can be taken from the queue, or the pool stops.
-    changed: Condvar,
-    files: Mutex<FileTable>,
-    background: Background,
-    complete: Complete,
-}
-
-#[derive(Debug, Default)]
-struct Queue {
-    jobs: VecDeque<Job>,
-    /// Operations of each log that are queued or under way in the worker.
-    busy: HashMap<LogId, usize>,
-    /// Logs with an operation under way in another thread that all later ones wait for.
-    held: Vec<LogId>,
-    stopping: bool,
-}
-
-#[derive(Debug)]
-struct Job {
-    shard: usize,
-    request: DiskRequest,
-}
-
-impl fmt::Debug for Worker {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Worker")
-            .field("queue", &self.queue)
-            .finish_non_exhaustive()
-    }
-}
-
-impl Worker {
-    /// Reads and writes, and hands over the rest, until the pool stops.
-    fn run(&self, settling: &Sender<Job>) {
-        let mut done = Completions::default();
-        let beat = Beat::default().watch(Role::Background);
-        while let Some(job) = self.take(&mut done, &beat) {
-            beat.work();
-            let quick = matches!(job.request.op, DiskOp::Write { .. });
-            if !quick {
-                // Nobody hears of what came behind a write before they hear of the write.
-                done.deliver(&self.complete);
-            }
-            if job.request.op.turn() != Turn::Flowing {
-                lock(&self.queue).handed_over(&job.request.op);
-                // It ends after this one, unless it panicked.
-                drop(settling.send(job));
-                continue;
-            }
-            let Job { shard, request } = job;
-            let log_id = request.op.log_id();
-            let (began, compacts) = (Instant::now(), matches!(request.op, DiskOp::Compact { .. }));
-            let held_since = *done.since.get_or_insert(began);
-            let result = self.execute(request.op);
-            if compacts {
-                beat.rest();
-                self.pause(pacing::pause_after(began.elapsed()));
-            }
-            lock(&self.queue).finished(log_id);
-            done.push(
-                shard,
-                DiskDone {
-                    token: request.token,
-                    result,
-                },
-            );
-            if !quick || held_since.elapsed() >= MAX_HOLD {
-                done.deliver(&self.complete);
-            }
-        }
-    }
-
-    /// Any other operation ends the pause. So nothing waits for it, and compaction keeps up with a log that grows fast.
-    fn pause(&self, time: Duration) {
-        let is_idle = |queue: &mut Queue| queue.jobs.is_empty() && !queue.stopping;
-        drop(
-            self.changed
-                .wait_timeout_while(lock(&self.queue), time, is_idle),
-        );
-    }
-
-    /// Carries out what the worker hands over, in the same order, and closes all files behind the last of it.
-    fn settle(&self, handed_over: &Receiver<Job>) {
-        let beat = Beat::default().watch(Role::Background);
-        for Job { shard, request } in handed_over {
-            beat.work();
-            let (log_id, turn) = (request.op.log_id(), request.op.turn());
-            let done = DiskDone {
-                token: request.token,
-                result: self.execute(request.op),
-            };
-            (self.complete)(shard, vec![done]);
-            if turn == Turn::Exclusive {
-                self.release(log_id);
-            }
-            beat.rest();
-        }
-        if let Err(error) = lock(&self.files).close_all() {
+        let mut state = lock(&self.0.state);
+        state.is_stopping = true;
+        self.0.call_threads(state);
+        let has_threads = |state: &mut State| state.crews.iter().any(|crew| crew.threads > 0);
+        drop(self.0.changed.wait_while(lock(&self.0.state), has_threads));
+        if let Err(error) = lock(&self.0.files).close_all() {
             log!(ERROR, %error, "segment files could not be synced at shutdown");
         }
     }
+}
 
-    fn execute(&self, op: DiskOp) -> Result<DiskData, DiskError> {
-        operations::execute(&self.files, &self.background, op)
+impl State {
+    fn is_over(&self) -> bool {
+        self.is_stopping && self.schedule.is_empty()
     }
+}
 
-    /// The next operation, delivering what is done before waiting for one; `None` at the end.
-    fn take(&self, done: &mut Completions, beat: &Beat) -> Option<Job> {
-        let mut queue = lock(&self.queue);
-        loop {
-            if let Some(job) = queue.next() {
-                return Some(job);
-            }
-            if queue.stopping && queue.jobs.is_empty() {
-                drop(queue);
-                done.deliver(&self.complete);
-                return None;
-            }
-            if done.since.is_none() {
-                beat.rest();
-                queue = self
-                    .changed
-                    .wait(queue)
-                    .unwrap_or_else(PoisonError::into_inner);
+impl Shared {
+    /// Sees to it that each ready operation has a thread, as far as the limits allow.
+    fn call_threads(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
+        let mut woken = Vec::new();
+        for work in Work::ALL {
+            let ready = if state.is_over() {
+                usize::MAX
             } else {
-                drop(queue);
-                done.deliver(&self.complete);
-                queue = lock(&self.queue);
+                state.schedule.ready(work)
+            };
+            loop {
+                let may_grow = !state.is_over()
+                    && self.size.most_threads(work) > state.crews[work as usize].threads;
+                let crew = &mut state.crews[work as usize];
+                if crew.threads - crew.busy - crew.idle.len() >= ready {
+                    break;
+                }
+                if let Some(thread) = crew.idle.pop() {
+                    woken.push(thread);
+                } else if !may_grow || self.add_thread(&mut state, work).is_err() {
+                    // The threads that are there come round.
+                    break;
+                }
             }
         }
-    }
-
-    fn enqueue(&self, mut queue: MutexGuard<'_, Queue>, jobs: Vec<Job>) {
-        for job in jobs {
-            queue.push(job);
+        if state
+            .pausing
+            .is_some_and(|id| state.is_stopping || state.schedule.has_later(id))
+        {
+            self.changed.notify_all();
         }
-        // Woken before, the worker would find the queue locked and sleep again.
-        drop(queue);
-        self.changed.notify_one();
+        // Woken before, they would find the schedule locked and sleep again.
+        drop(state);
+        woken.iter().for_each(Thread::unpark);
     }
 
-    /// Hands the request back if the calling thread may carry it out now; else queues it.
-    fn claim(&self, shard: usize, request: DiskRequest) -> Option<DiskRequest> {
-        let log_id = request.op.log_id();
-        let mut queue = lock(&self.queue);
-        if queue.is_free(log_id) && self.is_quick(&request.op) {
-            queue.held.push(log_id);
-            return Some(request);
-        }
-        self.enqueue(queue, vec![Job { shard, request }]);
-        None
-    }
-
-    fn release(&self, log_id: LogId) {
-        let mut queue = lock(&self.queue);
-        queue.held.retain(|other| *other != log_id);
-        if !queue.jobs.is_empty() {
-            self.changed.notify_one();
-        }
-    }
-
-    /// Whether `op` is a write that finds its file open, or room for it.
-    fn is_quick(&self, op: &DiskOp) -> bool {
-        let DiskOp::Write { file, .. } = op else {
-            return false;
+    fn add_thread(self: &Arc<Self>, state: &mut State, work: Work) -> io::Result<()> {
+        // A node that can not write its segments soon takes no request any more. A large sync may take long on a sound disk.
+        let (name, role) = match work {
+            Work::Acks => ("disk-acks", Role::Vital),
+            Work::Replicas => ("disk-replicas", Role::Background),
+            Work::Readers => ("disk-readers", Role::Background),
+            Work::Writes => ("disk-writes", Role::Vital),
+            Work::Syncs => ("disk-syncs", Role::Background),
+            Work::Compaction => ("disk-compaction", Role::Background),
         };
-        match self.files.try_lock() {
-            Ok(files) => files.has_room_for(&file.log_path()),
-            Err(TryLockError::WouldBlock | TryLockError::Poisoned(_)) => false,
-        }
-    }
-}
-
-impl Queue {
-    fn push(&mut self, job: Job) {
-        *self.busy.entry(job.request.op.log_id()).or_default() += 1;
-        self.jobs.push_back(job);
+        let shared = Arc::clone(self);
+        let thread = thread::Builder::new().name(name.to_owned());
+        thread.spawn(move || shared.run(work, role))?;
+        state.crews[work as usize].threads += 1;
+        Ok(())
     }
 
-    fn is_free(&self, log_id: LogId) -> bool {
-        !self.busy.contains_key(&log_id) && !self.held.contains(&log_id)
-    }
-
-    /// The first operation that may begin: a log that is held holds up no other.
-    fn next(&mut self) -> Option<Job> {
-        let is_held = |job: &Job| self.held.contains(&job.request.op.log_id());
-        let place = self.jobs.iter().position(|job| !is_held(job))?;
-        self.jobs.remove(place)
-    }
-
-    fn handed_over(&mut self, op: &DiskOp) {
-        if op.turn() == Turn::Exclusive {
-            self.held.push(op.log_id());
-        }
-        self.finished(op.log_id());
-    }
-
-    fn finished(&mut self, log_id: LogId) {
-        if let Some(count) = self.busy.get_mut(&log_id) {
-            *count -= 1;
-            if *count == 0 {
-                self.busy.remove(&log_id);
+    fn run(self: &Arc<Self>, work: Work, role: Role) {
+        let beat = Beat::default().watch(role);
+        let mut finished = None;
+        while let Some((id, Job { shard, request })) = self.next(work, finished) {
+            beat.work();
+            let (began, token) = (Instant::now(), request.token);
+            let result = self.execute(work, request.op);
+            if work == Work::Compaction {
+                beat.rest();
+                self.pause(id, pacing::pause_after(began.elapsed()));
             }
-        }
-    }
-}
-
-/// Completions of quick operations, told together.
-#[derive(Debug, Default)]
-struct Completions {
-    by_shard: BTreeMap<usize, Vec<DiskDone>>,
-    /// When the first of them began.
-    since: Option<Instant>,
-}
-
-impl Completions {
-    fn push(&mut self, shard: usize, done: DiskDone) {
-        self.by_shard.entry(shard).or_default().push(done);
-    }
-
-    fn deliver(&mut self, complete: &Complete) {
-        self.since = None;
-        for (shard, done) in std::mem::take(&mut self.by_shard) {
-            complete(shard, done);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use chronik_storage::request::DiskToken;
-
-    use super::*;
-
-    fn job(log: u64) -> Job {
-        let op = DiskOp::RemoveLog {
-            log_id: LogId(log),
-            directory: Arc::from("d"),
-        };
-        Job {
-            shard: 0,
-            request: DiskRequest {
-                token: DiskToken(0),
-                op,
-            },
+            (self.complete)(shard, DiskDone { token, result });
+            beat.rest();
+            finished = Some(id);
         }
     }
 
-    #[test]
-    fn a_held_log_holds_up_its_own_operations_and_an_inline_write_waits_for_all_of_them() {
-        let mut queue = Queue::default();
-        queue.held.push(LogId(1));
-        let check = |queue: &mut Queue, next: Option<u64>, free: [bool; 2]| {
-            let taken = queue.next().map(|job| job.request.op.log_id());
-            assert_eq!(taken, next.map(LogId));
-            assert_eq!([queue.is_free(LogId(1)), queue.is_free(LogId(2))], free);
-        };
-        check(&mut queue, None, [false, true]);
-        for log in [1, 2, 1] {
-            queue.push(job(log));
+    /// Finishes an operation, and waits for the next one. `None` ends the thread.
+    fn next(self: &Arc<Self>, work: Work, finished: Option<JobId>) -> Option<(JobId, Job)> {
+        let (mut state, since) = (lock(&self.state), Instant::now());
+        if let Some(id) = finished {
+            state.schedule.finish(id);
+            state.crews[work as usize].busy -= 1;
         }
-        check(&mut queue, Some(2), [false, false]);
-        check(&mut queue, None, [false, false]);
-        queue.finished(LogId(2));
-        queue.held.clear();
-        check(&mut queue, Some(1), [false, true]);
-        queue.finished(LogId(1));
-        check(&mut queue, Some(1), [false, true]);
-        queue.finished(LogId(1));
-        check(&mut queue, None, [true, true]);
-        assert!(queue.busy.is_empty());
+        loop {
+            let (next, is_over) = (state.schedule.take(work), state.is_over());
+            let crew = &mut state.crews[work as usize];
+            let is_last = crew.threads == 1;
+            let ends = next.is_none() && (is_over || (!is_last && since.elapsed() >= IDLE_TIME));
+            if ends {
+                crew.threads -= 1;
+                self.changed.notify_all();
+            } else if next.is_some() {
+                crew.busy += 1;
+            } else {
+                crew.idle.push(thread::current());
+            }
+            self.call_threads(state);
+            if ends || next.is_some() {
+                return next;
+            }
+            match is_last {
+                true => thread::park(),
+                false => thread::park_timeout(IDLE_TIME),
+            }
+            state = lock(&self.state);
+            let (idle, own) = (&mut state.crews[work as usize].idle, thread::current().id());
+            idle.retain(|thread| thread.id() != own);
+        }
+    }
+
+    /// Another operation of its log ends the pause. So nothing waits for it, and compaction keeps up with a log that grows fast.
+    fn pause(&self, id: JobId, time: Duration) {
+        if time.is_zero() {
+            return;
+        }
+        let mut state = lock(&self.state);
+        state.pausing = Some(id);
+        let is_idle = |state: &mut State| !state.schedule.has_later(id) && !state.is_stopping;
+        let waited = self.changed.wait_timeout_while(state, time, is_idle);
+        waited.unwrap_or_else(PoisonError::into_inner).0.pausing = None;
+    }
+
+    fn execute(&self, work: Work, op: DiskOp) -> Result<DiskData, DiskError> {
+        let changes_length = matches!(op, DiskOp::Write { .. } | DiskOp::Truncate { .. });
+        let _growth = changes_length.then(|| self.growth.read());
+        operations::execute(&self.files, &self.background, work, op)
     }
 }

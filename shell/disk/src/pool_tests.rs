@@ -14,12 +14,12 @@ use chronik_model::{LogId, Offset};
 use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::log::SegmentId;
 use chronik_storage::log::{FileKey, IndexKind};
-use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest, DiskToken};
+use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest, DiskToken, Priority};
 use chronik_storage::select::{Boundary, Offsets, Selection, TimestampQuery};
 use rustix::fs::{CWD, FallocateFlags, FileType, Mode, fallocate, mknodat};
 
 use super::filesystem::{free_bytes, open_with_flags};
-use super::pool::DiskPool;
+use super::pool::{DiskPool, PoolSize};
 use super::reclaimer::STEP_BYTES;
 use super::reservation::MIN_FREE_BYTES;
 
@@ -37,14 +37,19 @@ impl Fixture {
         let directory = tempfile::tempdir().unwrap();
         let (sender, done) = channel();
         let sender = Mutex::new(sender);
-        let complete = Arc::new(move |shard, completions: Vec<DiskDone>| {
-            assert!(!completions.is_empty());
-            for done in completions {
-                sender.lock().unwrap().send((shard, done)).unwrap();
-            }
-        });
+        let complete =
+            Box::new(move |shard, done| sender.lock().unwrap().send((shard, done)).unwrap());
         let path = directory.path().to_owned();
-        let pool = DiskPool::start(threads, path, complete, open_files).unwrap();
+        let pool = DiskPool::start(
+            PoolSize {
+                threads: 4 * threads,
+                cores: 2,
+            },
+            path,
+            complete,
+            open_files,
+        )
+        .unwrap();
         Self {
             directory,
             pool,
@@ -58,6 +63,7 @@ impl Fixture {
         DiskRequest {
             token: DiskToken(self.tokens),
             op,
+            priority: Priority::Background,
         }
     }
 
@@ -65,7 +71,7 @@ impl Fixture {
     fn run(&mut self, ops: Vec<DiskOp>) -> Vec<DiskDone> {
         let requests: Vec<_> = ops.into_iter().map(|op| self.request(op)).collect();
         let count = requests.len();
-        self.pool.submit(3, requests);
+        self.pool.submit(3, requests, &[]);
         let mut done: Vec<_> = (0..count).map(|_| self.done.recv().unwrap()).collect();
         done.sort_by_key(|(_, done)| done.token);
         assert!(done.iter().all(|(shard, _)| *shard == 3));
@@ -88,7 +94,7 @@ impl Fixture {
     }
 }
 
-fn key(log: u64, base_offset: i64) -> FileKey {
+pub(crate) fn key(log: u64, base_offset: i64) -> FileKey {
     let directory = format!("logs/topic-{log}").into();
     FileKey {
         log_id: LogId(log),
@@ -97,7 +103,7 @@ fn key(log: u64, base_offset: i64) -> FileKey {
     }
 }
 
-fn write(file: &FileKey, position: u64, bytes: &[u8]) -> DiskOp {
+pub(crate) fn write(file: &FileKey, position: u64, bytes: &[u8]) -> DiskOp {
     let (head, tail) = bytes.split_at(bytes.len() / 2);
     let buffers = vec![Bytes::copy_from_slice(head), Bytes::copy_from_slice(tail)];
     DiskOp::Write {
@@ -108,11 +114,11 @@ fn write(file: &FileKey, position: u64, bytes: &[u8]) -> DiskOp {
     }
 }
 
-fn sync(file: &FileKey) -> DiskOp {
+pub(crate) fn sync(file: &FileKey) -> DiskOp {
     DiskOp::Sync { file: file.clone() }
 }
 
-fn read(file: &FileKey, end_position: u64) -> DiskOp {
+pub(crate) fn read(file: &FileKey, end_position: u64) -> DiskOp {
     let (from, bound) = (Offset(0), Offset(100));
     let selection = Selection {
         from,
@@ -124,6 +130,7 @@ fn read(file: &FileKey, end_position: u64) -> DiskOp {
         end_position,
         offsets: Offsets::Dense,
         max_bytes: 1 << 20,
+        at_least_one: true,
     };
     DiskOp::Read {
         file: file.clone(),
@@ -239,7 +246,6 @@ fn an_index_is_replaced_and_read_back() {
     let read = || DiskOp::ReadIndex {
         file: key(1, 0),
         kind: IndexKind::Offsets,
-        read_bytes: 0,
     };
     assert_eq!(
         fixture.run_one(read()).unwrap_err(),
@@ -403,7 +409,6 @@ fn appends_do_not_wait_for_the_disk_to_settle() {
         DiskOp::ReadIndex {
             file: full.clone(),
             kind: IndexKind::Offsets,
-            read_bytes: 0,
         },
         sync(&full),
         write(&next, 0, b"next"),
@@ -416,7 +421,7 @@ fn appends_do_not_wait_for_the_disk_to_settle() {
     ];
     let requests: Vec<_> = ops.into_iter().map(|op| fixture.request(op)).collect();
     let tokens: Vec<_> = requests.iter().map(|request| request.token).collect();
-    fixture.pool.submit(0, requests);
+    fixture.pool.submit(0, requests, &[]);
     let mut order = Vec::new();
     for _ in &tokens {
         let (_, done) = fixture.done.recv_timeout(DEADLINE).unwrap();
@@ -426,7 +431,8 @@ fn appends_do_not_wait_for_the_disk_to_settle() {
                 .position(|token| *token == done.token)
                 .unwrap(),
         );
-        if order == [2, 3] {
+        if order.len() == 2 {
+            order.sort_unstable();
             File::options().write(true).open(&pipe).unwrap();
         }
     }
@@ -453,7 +459,7 @@ fn a_write_is_told_of_before_what_came_behind_it() {
     ];
     let requests: Vec<_> = ops.into_iter().map(|op| fixture.request(op)).collect();
     let (first, second) = (requests[0].token, requests[1].token);
-    fixture.pool.submit(0, requests);
+    fixture.pool.submit(0, requests, &[]);
     let told: Vec<_> = (0..3)
         .map(|_| fixture.done.recv_timeout(DEADLINE).unwrap())
         .collect();
@@ -479,7 +485,7 @@ fn inline_writes_keep_the_order_of_their_log() {
         if round % 3 == 0 {
             let later = fixture.request(write(&file, 0, &[byte.wrapping_add(1); 512]));
             let sync = fixture.request(sync(&file));
-            fixture.pool.submit(0, vec![later, sync]);
+            fixture.pool.submit(0, vec![later, sync], &[]);
             queued += 2;
         }
     }
@@ -530,7 +536,7 @@ fn dropping_the_pool_finishes_what_is_queued() {
     let requests: Vec<_> = (0..100)
         .map(|log| fixture.request(write(&key(log, 0), 0, b"done")))
         .collect();
-    fixture.pool.submit(0, requests);
+    fixture.pool.submit(0, requests, &[]);
     let Fixture {
         directory,
         pool,
@@ -554,11 +560,9 @@ fn dropping_the_pool_finishes_what_is_queued() {
 fn a_sync_that_fails_fails_again() {
     let (sender, receiver) = channel();
     let sender = Mutex::new(sender);
-    let complete = Arc::new(move |_, done: Vec<DiskDone>| {
-        for done in done {
-            let outcome = (done.token, done.result.is_ok());
-            sender.lock().unwrap().send(outcome).unwrap();
-        }
+    let complete = Box::new(move |_, done: DiskDone| {
+        let outcome = (done.token, done.result.is_ok());
+        sender.lock().unwrap().send(outcome).unwrap();
     });
     let directory = tempfile::tempdir().unwrap();
     let file = key(1, 0);
@@ -566,7 +570,11 @@ fn a_sync_that_fails_fails_again() {
     let segment = directory.path().join(file.log_path());
     std::fs::create_dir_all(segment.parent().unwrap()).unwrap();
     std::os::unix::fs::symlink(Path::new("/dev/null"), segment).unwrap();
-    let pool = DiskPool::start(1, directory.path().to_owned(), complete, 100).unwrap();
+    let size = PoolSize {
+        threads: 4,
+        cores: 2,
+    };
+    let pool = DiskPool::start(size, directory.path().to_owned(), complete, 100).unwrap();
     let ops = [
         write(&file, 0, b"lost"),
         sync(&file),
@@ -576,8 +584,9 @@ fn a_sync_that_fails_fails_again() {
     let requests = (0..).zip(ops).map(|(token, op)| DiskRequest {
         token: DiskToken(token),
         op,
+        priority: Priority::Background,
     });
-    pool.submit(0, requests.collect());
+    pool.submit(0, requests.collect(), &[]);
     drop(pool);
     let outcomes: BTreeMap<_, _> = receiver.iter().collect();
     assert!(outcomes.into_values().eq([true, false, true, false]));
@@ -602,6 +611,7 @@ fn a_file_is_pinned_where_its_bytes_are_at_hand_and_stays_when_its_name_is_gone(
                 selection,
                 may_pin,
             },
+            priority: Priority::Background,
         }
     };
     assert!(fixture.pool.pin(&request(100_000, true)).is_none());

@@ -26,11 +26,10 @@ pub(super) fn reserve(file: &File, position: u64, length: u64) {
     }
 }
 
-/// Gives back what is reserved behind the end of a file, if that is where it is taken for. What can not be given back
-/// goes with the file.
-pub(super) fn release(file: &File, end: u64) {
-    if file.metadata().is_ok_and(|metadata| metadata.len() == end) {
-        let _advice = file.set_len(end);
+/// Gives back what is reserved behind the end of a file that nobody writes. What can not be given back goes with the file.
+pub(super) fn release(file: &File) {
+    if let Ok(metadata) = file.metadata() {
+        let _advice = file.set_len(metadata.len());
     }
 }
 

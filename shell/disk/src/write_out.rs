@@ -32,7 +32,7 @@ impl WriteOut {
         let thread = thread::Builder::new().name("write-out".to_owned());
         thread.spawn(move || {
             for (file, path, part) in complete {
-                pacing::write_out(&file, &path, part);
+                pacing::write_out(super::schedule::Work::Writes, &file, &path, part);
             }
         })?;
         Ok(Self { parts })

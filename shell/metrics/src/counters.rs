@@ -30,8 +30,6 @@ pub struct LoopCounters {
     pub(super) failed_produces: Counter,
     pub(super) fetched_bytes: Counter,
     pub(super) failed_fetches: Counter,
-    /// The number of fetch sessions, and their bytes.
-    sessions: [Counter; 2],
     pub(super) forwarded_produces: Counter,
     pub(super) forwarding_failures: Counter,
     pub(super) forwarded_latency: Histogram,
@@ -83,7 +81,6 @@ impl LoopCounters {
             failed_produces: Counter::default(),
             fetched_bytes: Counter::default(),
             failed_fetches: Counter::default(),
-            sessions: Default::default(),
             forwarded_produces: Counter::default(),
             forwarding_failures: Counter::default(),
             forwarded_latency: Histogram::new(LATENCY_NANOS),
@@ -136,20 +133,6 @@ impl LoopCounters {
         if let Some(open) = self.open.get(listener) {
             open.set(open.get().saturating_sub(1));
         }
-    }
-
-    /// The loop has so many fetch sessions now, which take so many bytes.
-    pub fn set_sessions(&self, count: usize, bytes: usize) {
-        self.sessions[0].set(count as u64);
-        self.sessions[1].set(bytes as u64);
-    }
-
-    /// The last numbers of [`Self::set_sessions`].
-    #[must_use]
-    pub fn sessions(&self) -> [usize; 2] {
-        self.sessions
-            .each_ref()
-            .map(|it| usize::try_from(it.get()).unwrap_or(0))
     }
 
     /// A login at this listener has ended.

@@ -10,6 +10,8 @@ use super::histogram::{Histogram, HistogramSnapshot, LATENCY_NANOS};
 
 /// More entries than this are not timed while the quorum is stuck.
 const MOST_TIMED: usize = 10_000;
+/// About what an entry takes in Raft's log beside its records.
+const ENTRY_BYTES: u64 = 128;
 
 /// The times that entries of the metadata log take until they are committed and applied.
 #[derive(Debug, Default)]
@@ -18,6 +20,7 @@ pub struct RaftWatch {
     committed: Stopwatch,
     last_index: u64,
     commit_index: u64,
+    log_bytes: u64,
     vote: Option<NodeId>,
 }
 
@@ -28,6 +31,8 @@ pub struct RaftSample {
     pub(super) apply_nanos: HistogramSnapshot,
     pub(super) last_index: u64,
     pub(super) commit_index: u64,
+    /// The memory of the entries that this process has written since the last snapshot.
+    pub(super) log_bytes: u64,
     /// The vote that this process wrote last.
     pub(super) vote: Option<NodeId>,
 }
@@ -52,9 +57,14 @@ impl RaftWatch {
                     .entries
                     .last()
                     .map_or(self.last_index, |last| last.index);
-                for entry in write.entries.iter().filter(|_| decides) {
-                    self.proposed.start(entry.index, now);
+                for entry in &write.entries {
+                    self.log_bytes += ENTRY_BYTES + entry.data.len() as u64;
+                    if decides {
+                        self.proposed.start(entry.index, now);
+                    }
                 }
+            } else if let Message::Shard(_, ShardInput::TrimMetadata(_)) = message {
+                self.log_bytes = 0;
             } else if let Message::Shard(ShardId::METADATA, ShardInput::View(view, _)) = message {
                 self.commit_index = view.image.offset().0.unsigned_abs();
                 self.proposed.stop(self.commit_index, now);
@@ -73,6 +83,7 @@ impl RaftWatch {
             apply_nanos: self.committed.nanos.snapshot(),
             last_index: self.last_index.max(self.commit_index),
             commit_index: self.commit_index,
+            log_bytes: self.log_bytes,
             vote: self.vote,
         }
     }

@@ -1,13 +1,18 @@
 //! The operating system's clocks as the core's [`Now`].
 
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use chronik_model::{Mono, Now};
+use chronik_model::{ClusterTime, Mono, Now};
+
+const NO_CLUSTER_TIME: i64 = i64::MIN;
 
 /// Counts from its creation.
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     start: Instant,
+    /// A [`ClusterTime`], which all copies of a node's clock share.
+    cluster_time: Option<&'static AtomicI64>,
 }
 
 impl Clock {
@@ -15,6 +20,15 @@ impl Clock {
     pub fn start() -> Self {
         Self {
             start: Instant::now(),
+            cluster_time: None,
+        }
+    }
+
+    /// The same for a node, which has one for as long as its process lives. It can [`Clock::follow`] its cluster.
+    pub fn of_node() -> Self {
+        Self {
+            cluster_time: Some(Box::leak(Box::new(AtomicI64::new(NO_CLUSTER_TIME)))),
+            ..Self::start()
         }
     }
 
@@ -24,9 +38,27 @@ impl Clock {
         Mono(u64::try_from(self.start.elapsed().as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// Both clocks.
+    /// Both clocks. In a cluster, the wall clock is that of the other nodes if this machine's is far from theirs.
     #[inline]
     pub fn now(&self) -> Now {
+        match self.cluster_time.map(|it| it.load(Ordering::Relaxed)) {
+            None | Some(NO_CLUSTER_TIME) => self.uncorrected(),
+            Some(time) => ClusterTime(time).correct(self.uncorrected()),
+        }
+    }
+
+    /// Has this clock and all its copies go by the cluster's time from now on.
+    ///
+    /// # Panics
+    /// It is no clock [of a node](Clock::of_node).
+    pub fn follow(&self, time: ClusterTime) {
+        let shared = self.cluster_time.expect("only a node has a cluster");
+        shared.store(time.0, Ordering::Relaxed);
+    }
+
+    /// Both clocks, as the machine has them.
+    #[inline]
+    pub fn uncorrected(&self) -> Now {
         let wall = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();

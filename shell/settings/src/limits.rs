@@ -11,18 +11,23 @@ use super::sizing::Sizing;
 
 pub(super) const MEMORY: &str = "chronik.memory.bytes";
 pub(super) const REQUEST: &str = "socket.request.max.bytes";
+const DISK_THREADS: &str = "chronik.disk.threads";
+/// The default of that key.
+const USUAL_DISK_THREADS: usize = 8;
 const BATCH: &str = "message.max.bytes";
 /// Kafka's default. It stands in many a `server.properties`, where nobody means anything by it.
-const USUAL_REQUEST_BYTES: usize = 100 << 20;
+pub(super) const USUAL_REQUEST_BYTES: usize = 100 << 20;
 
 /// What bounds a server's threads, its memory and its journal.
 #[derive(Debug, Clone, Copy)]
 pub struct Limits {
     /// Cores for which threads are started, `chronik.cores`; at least 1.
     pub cores: usize,
+    /// Most disk threads for one kind of work, `chronik.disk.threads`.
+    pub disk_threads: usize,
     /// Memory budget of the process, `chronik.memory.bytes`.
     pub memory_bytes: u64,
-    /// Memory for each kind of state that clients create, `chronik.memory.state.bytes`.
+    /// Memory for all state that clients create, `chronik.memory.state.bytes`.
     pub state_bytes: usize,
     /// Largest request that is taken.
     pub max_request_bytes: usize,
@@ -62,6 +67,7 @@ pub(super) fn resolve(
     }
     failure.unless_any(Limits {
         cores: sizing.cores,
+        disk_threads: crate::parsed(settings, DISK_THREADS).unwrap_or(USUAL_DISK_THREADS),
         state_bytes: sizing.state_bytes,
         memory_bytes: broker.memory_bytes,
         max_request_bytes: most,

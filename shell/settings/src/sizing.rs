@@ -1,4 +1,8 @@
-//! How many cores and how much memory a server takes: what the settings say, or what fits its cgroup.
+//! How many cores and how much memory a server takes: what the settings say, or what fits its cgroup or its machine.
+//!
+//! ```text
+//! |<- budget ->|<- bucket, tables ->|<- twice the largest request ->|<- twice the state ->|
+//! ```
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +11,7 @@ use chronik_model::config::MEMORY_IS_DERIVED;
 use chronik_model::usage::STATE_LIMIT_KEY;
 
 use crate::cgroup::MemoryLimit;
-use crate::limits::{MEMORY, REQUEST};
+use crate::limits::{MEMORY, REQUEST, USUAL_REQUEST_BYTES};
 use crate::settings::{Origin, Settings};
 use crate::{Limits, parsed};
 
@@ -16,12 +20,18 @@ const REMOTE: &str = "chronik.remote.memory.bytes";
 const MIB: u64 = 1 << 20;
 /// The budget is one part in so many of a memory limit. The page cache and the buffers of sockets count towards the limit too.
 const LIMIT_SHARE: u64 = 4;
-/// Each kind of state may take one part in so many of the memory. A job like Flink's fills two kinds, which fit beside the budget.
-const STATE_SHARE: u64 = 3;
+/// Without a limit it is one part in so many of the machine's memory. Other programs may need the rest, or else the page cache.
+const MACHINE_SHARE: u64 = 16;
+/// State needs so many times its limit: it is estimated, a burst overshoots it, and checkpoints and starts copy some.
+const STATE_FACTOR: u64 = 2;
+/// State gets so much before the largest request gets any room. It stays, while such a request may never come.
+const USUAL_STATE_BYTES: u64 = 48 * MIB;
+/// It gets so much even where the budget leaves nothing.
+const LEAST_STATE_BYTES: u64 = 8 * MIB;
 /// The default of the key, and the least that is derived from a limit with room for it.
 const USUAL_BUDGET_BYTES: u64 = 96 * MIB;
-/// The most that is derived from a limit.
-const MOST_BUDGET_BYTES: u64 = 1024 * MIB;
+/// The most that is derived. It holds a second of requests at 2 GB/s.
+const MOST_BUDGET_BYTES: u64 = 4096 * MIB;
 /// The smallest limit that is advised.
 const ADVISED_LIMIT_BYTES: u64 = 128 * MIB;
 /// With the smallest budget a server has 43 MiB under load, and its sockets have buffers.
@@ -40,6 +50,7 @@ pub(super) struct Sizing {
     /// `chronik.remote.memory.bytes`, which comes on top of the budget; 0 without a bucket.
     remote_bytes: u64,
     pub(super) state_bytes: usize,
+    is_state_set: bool,
     limit: Option<MemoryLimit>,
 }
 
@@ -53,19 +64,29 @@ impl Sizing {
     ) -> Self {
         let cores = parsed(settings, CORES).filter(|cores: &usize| *cores > 0);
         let budget: Option<u64> = parsed(settings, MEMORY);
-        let derived = limit.as_ref().map(|it| budget_for(it.bytes));
+        let memory = limit.iter().map(|it| it.bytes).chain(machine_bytes).min();
+        let derived = memory.map(|bytes| match limit {
+            Some(_) => budget_for(bytes),
+            None => {
+                (bytes / MACHINE_SHARE / MIB * MIB).clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES)
+            }
+        });
+        let budget_bytes = budget.or(derived).unwrap_or(USUAL_BUDGET_BYTES);
         let origin = |key| Some(settings.get(key)?.origin.clone());
         let allowed = || std::thread::available_parallelism().map_or(1, usize::from);
-        let memory = limit.iter().map(|it| it.bytes).chain(machine_bytes).min();
+        let request = parsed(settings, REQUEST).unwrap_or(USUAL_REQUEST_BYTES as u64);
+        let request = request.min(budget.unwrap_or(u64::MAX));
+        let left = memory.map(|it| it.saturating_sub(budget_bytes.saturating_add(remote_bytes)));
         let state = parsed(settings, STATE_LIMIT_KEY).filter(|bytes: &u64| *bytes > 0);
-        let state = state.or_else(|| Some(memory? / STATE_SHARE));
         Self {
             cores: cores.unwrap_or_else(allowed),
             cores_origin: cores.and_then(|_| origin(CORES)),
-            budget_bytes: budget.or(derived).unwrap_or(USUAL_BUDGET_BYTES),
+            budget_bytes,
             budget_origin: budget.and_then(|_| origin(MEMORY)),
+            is_state_set: state.is_some(),
             remote_bytes,
             state_bytes: state
+                .or_else(|| Some(state_for(left?, request)))
                 .and_then(|it| it.try_into().ok())
                 .unwrap_or(usize::MAX),
             limit,
@@ -82,7 +103,7 @@ impl Sizing {
         }
     }
 
-    /// Tells if the budget or the largest request, of which twice the size comes on top of it, does not fit the limit.
+    /// Tells if the budget, the state and the largest request do not fit the limit together.
     pub(super) fn warning(&self, limits: &Limits) -> Option<String> {
         let limit = self.limit.as_ref()?;
         if limit.bytes < LEAST_LIMIT_BYTES {
@@ -95,19 +116,29 @@ impl Sizing {
         let limit = limit.bytes;
         let (budget, request) = (self.budget_bytes, limits.max_request_bytes as u64);
         let left = limit.saturating_sub(budget.saturating_add(self.remote_bytes));
-        let (limit_mib, room) = (limit / MIB, left / 2 / MIB * MIB);
-        if room == 0 && self.remote_bytes > 0 {
+        let limit_mib = limit / MIB;
+        if left < 2 * MIB && self.remote_bytes > 0 {
             return Some(format!(
                 "{MEMORY}={budget} and {REMOTE}={} leave no room in the memory limit of {limit_mib} MiB, so the kernel may kill this server under load: lower them, or raise the limit",
                 self.remote_bytes
             ));
         }
-        if room == 0 {
+        if left < 2 * MIB {
             return Some(format!(
                 "{MEMORY}={budget} leaves no room in the memory limit of {limit_mib} MiB, so the kernel may kill this server under load: lower it, or raise the limit"
             ));
         }
-        (request > left / 2).then(|| {
+        let state = self.least_state_bytes();
+        if self.is_state_set && state > left {
+            return Some(format!(
+                "{STATE_LIMIT_KEY}={} does not fit beside the budget in the memory limit of {limit_mib} MiB, so clients can have the kernel kill this server: set it to {} or less, or raise the limit",
+                self.state_bytes,
+                left / STATE_FACTOR
+            ));
+        }
+        // A smaller limit gives the state less, so that a request of some batches still fits.
+        let room = left.saturating_sub(state).max(left / 4) / 2 / MIB * MIB;
+        (request > room).then(|| {
             format!(
                 "the largest request, {} MiB, does not fit the memory limit of {limit_mib} MiB, so one client can have the kernel kill this server: set {REQUEST}={room} or less, or raise the limit to {} MiB",
                 request.div_ceil(MIB),
@@ -116,9 +147,19 @@ impl Sizing {
         })
     }
 
+    /// The memory that the state needs whatever the largest request is.
+    const fn least_state_bytes(&self) -> u64 {
+        let bytes = if self.is_state_set {
+            self.state_bytes as u64
+        } else {
+            USUAL_STATE_BYTES
+        };
+        bytes.saturating_mul(STATE_FACTOR)
+    }
+
     /// The smallest limit that has room for such a request. A derived budget grows with it.
     fn limit_for(&self, request_bytes: u64) -> u64 {
-        let on_top = 2 * request_bytes + self.remote_bytes;
+        let on_top = 2 * request_bytes + self.remote_bytes + self.least_state_bytes();
         let derived = on_top.div_ceil(LIMIT_SHARE - 1);
         let derived = derived.clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES);
         on_top
@@ -140,8 +181,8 @@ impl fmt::Display for Sizing {
             Some(_) if self.budget_bytes < USUAL_BUDGET_BYTES => {
                 "half of the memory limit, and 32 MiB at least"
             }
-            Some(_) => "a quarter of the memory limit, within 96 MiB and 1 GiB",
-            None => "the default",
+            Some(_) => "a quarter of the memory limit, within 96 MiB and 4 GiB",
+            None => "a sixteenth of the machine's memory, within 96 MiB and 4 GiB",
         };
         let (cores, budget) = (self.cores, self.budget_bytes);
         let of_budget = why(&self.budget_origin, of_budget);
@@ -163,6 +204,13 @@ impl fmt::Display for Sizing {
 fn budget_for(limit_bytes: u64) -> u64 {
     let share = (limit_bytes / LIMIT_SHARE).clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES);
     share.min(limit_bytes / 2).max(LEAST_BUDGET_BYTES)
+}
+
+/// The limit of state in the memory that the budget has left.
+fn state_for(left_bytes: u64, request_bytes: u64) -> u64 {
+    let usual = (USUAL_STATE_BYTES * STATE_FACTOR).min(left_bytes / 4 * 3);
+    let beside_request = left_bytes.saturating_sub(request_bytes.saturating_mul(2));
+    (beside_request.max(usual) / STATE_FACTOR).max(LEAST_STATE_BYTES)
 }
 
 fn stated(MemoryLimit { bytes, file }: &MemoryLimit) -> String {
@@ -199,7 +247,7 @@ mod tests {
 
     #[test]
     fn the_budget_is_a_quarter_of_the_limit_unless_it_is_set() {
-        for (limit, budget) in [(100, 50), (200, 96), (388, 97), (2048, 512), (9000, 1024)] {
+        for (limit, budget) in [(100, 50), (200, 96), (388, 97), (2048, 512), (20_000, 4096)] {
             assert_eq!(under(limit, &[]).unwrap().limits.memory_bytes, budget * MIB);
         }
         let set = under(
@@ -208,6 +256,27 @@ mod tests {
         );
         let expected = "chronik.cores=7 (from environment variable CHRONIK_CORES), chronik.memory.bytes=50000000 (from environment variable CHRONIK_MEMORY_BYTES); the memory limit is 2048 MiB (/c/memory.max)";
         assert_eq!(set.unwrap().sizing, expected);
+    }
+
+    #[test]
+    fn the_state_fits_beside_the_budget_and_the_largest_request() {
+        for (limit, state) in [(128, 24), (256, 48), (395, 48), (1024, 284)] {
+            let limits = under(limit, &[]).unwrap().limits;
+            assert_eq!(limits.state_bytes as u64 / MIB, state, "{limit}");
+        }
+        let set = under(256, &[("CHRONIK_MEMORY_STATE_BYTES", "100000000")]).unwrap();
+        assert!(set.warnings.concat().contains("set it to 83886080 or less"));
+    }
+
+    #[test]
+    fn without_a_limit_the_budget_follows_the_machine() {
+        for (machine, budget) in [(1_000, 96), (16_384, 1_024), (262_144, 4_096)] {
+            let config = load_from(&ServerFlags::default(), &[], &|path| match path.to_str() {
+                Some("/proc/meminfo") => Ok(format!("MemTotal: {} kB", machine << 10).into()),
+                _ => Err(std::io::ErrorKind::NotFound.into()),
+            });
+            assert_eq!(config.unwrap().limits.memory_bytes, budget * MIB);
+        }
     }
 
     #[test]
@@ -231,15 +300,15 @@ mod tests {
     #[test]
     fn what_a_warning_advises_ends_it() {
         let warnings = |limit, variables: &[_]| under(limit, variables).unwrap().warnings.concat();
-        let advice = "set socket.request.max.bytes=83886080 or less, or raise the limit to 296 MiB";
+        let advice = "set socket.request.max.bytes=33554432 or less, or raise the limit to 395 MiB";
         assert!(warnings(256, &[]).ends_with(advice));
         let request = |bytes| [("KAFKA_SOCKET_REQUEST_MAX_BYTES", bytes)];
         assert_eq!(
-            warnings(256, &request("83886080")) + &warnings(296, &[]),
+            warnings(256, &request("33554432")) + &warnings(395, &[]),
             ""
         );
-        assert!(warnings(799, &request("314572800")).ends_with("the limit to 800 MiB"));
-        assert_eq!(warnings(800, &request("314572800")), "");
+        assert!(warnings(927, &request("314572800")).ends_with("the limit to 928 MiB"));
+        assert_eq!(warnings(928, &request("314572800")), "");
         assert!(warnings(256, &[("CHRONIK_MEMORY_BYTES", "300000000")]).contains("no room"));
     }
 
@@ -247,12 +316,12 @@ mod tests {
     fn the_memory_of_a_bucket_counts_towards_the_limit() {
         let config = |limit| under(limit, &[("CHRONIK_REMOTE_URL", "/bucket")]).unwrap();
         assert!(
-            config(296)
+            config(395)
                 .warnings
                 .concat()
-                .ends_with("raise the limit to 360 MiB")
+                .ends_with("raise the limit to 480 MiB")
         );
-        assert_eq!(config(360).warnings.concat(), "");
+        assert_eq!(config(480).warnings.concat(), "");
         assert!(
             config(128)
                 .warnings
@@ -260,7 +329,7 @@ mod tests {
                 .contains("chronik.remote.memory.bytes=67108864 leave no room")
         );
         assert!(
-            config(360)
+            config(480)
                 .sizing
                 .contains("chronik.remote.memory.bytes=67108864 comes on top")
         );

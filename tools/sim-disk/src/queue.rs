@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use chronik_storage::request::{DiskRequest, Turn};
+use chronik_storage::request::DiskRequest;
 
 /// Operations that are not carried out yet, as they were asked for. Whose log is first has its turn.
 #[derive(Debug, Default)]
@@ -43,13 +43,18 @@ impl DiskQueue {
             .filter_map(|place| self.waiting.get(place))
     }
 
-    /// Place of the first read or write of the same log that does not have to wait for those before it.
+    /// Place of the first later operation of the same log that does not have to wait for those before it.
     fn overtaking(&self) -> Option<usize> {
         let log = self.waiting.front()?.op.log_id();
-        let mut others = self.waiting.iter().enumerate();
-        let (place, next) = others
-            .find(|(_, other)| other.op.log_id() == log && other.op.turn() != Turn::Settling)?;
-        (place > 0 && next.op.turn() == Turn::Flowing).then_some(place)
+        let mut earlier = Vec::new();
+        self.waiting.iter().position(|other| {
+            let (turn, is_own) = (other.op.turn(), other.op.log_id() == log);
+            let is_free = !earlier.is_empty() && earlier.iter().all(|it| !turn.waits_for(*it));
+            if is_own && !earlier.contains(&turn) {
+                earlier.push(turn);
+            }
+            is_own && is_free
+        })
     }
 }
 
@@ -93,6 +98,7 @@ mod tests {
         queue.extend((0..).zip(ops).map(|(token, op)| DiskRequest {
             token: DiskToken(token),
             op: op.clone(),
+            priority: chronik_storage::request::Priority::Background,
         }));
         std::iter::from_fn(|| queue.take(|| overtakes))
             .map(|request| request.token.0)

@@ -53,8 +53,10 @@ pub enum FaultKind {
     Cut,
     /// The broker's frontends and shards stand still, while it goes on voting and sending heartbeats.
     Stall,
-    /// A write of the journal does not return for 12 s.
+    /// No operation of the disk returns for 12 s.
     Hang,
+    /// The wall clock is 30 days ahead or behind until the faults end. Half of the time the broker starts anew with it.
+    WrongClock,
     /// Several or all brokers die at once, mostly with their power, and come back one by one.
     Blackout,
     /// The disk is replaced by an older copy of itself.
@@ -75,7 +77,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// Every kind with its name.
-    pub const ALL: [(Self, &'static str); 29] = [
+    pub const ALL: [(Self, &'static str); 30] = [
         (Self::Crash, "crash"),
         (Self::Power, "power"),
         (Self::Torn, "torn"),
@@ -97,6 +99,7 @@ impl FaultKind {
         (Self::Cut, "cut"),
         (Self::Stall, "stall"),
         (Self::Hang, "hang"),
+        (Self::WrongClock, "wrong-clock"),
         (Self::Blackout, "blackout"),
         (Self::Rollback, "rollback"),
         (Self::SlowDisk, "slow-disk"),
@@ -112,7 +115,12 @@ impl FaultKind {
     pub const fn needs_cluster(self) -> bool {
         matches!(
             self,
-            Self::Cut | Self::Stall | Self::Hang | Self::Blackout | Self::Rollback
+            Self::Cut
+                | Self::Stall
+                | Self::Hang
+                | Self::WrongClock
+                | Self::Blackout
+                | Self::Rollback
         ) || self.is_lasting()
     }
 

@@ -30,7 +30,7 @@ pub use mirror::{Disaster, MirrorCase, disaster, mirror};
 pub use queues::QueueSetup;
 pub use registry::registry;
 pub use script::{Options, Script, Share};
-pub use setup::{Joining, Pace, Setup, TransactionSetup};
+pub use setup::{Hardware, Joining, Pace, Setup, TransactionSetup};
 pub use soak::{GAUGES, Sample, Soak, Soaked, soak};
 pub use tiering::{Switch, TierSetup};
 

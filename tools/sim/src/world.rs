@@ -139,6 +139,9 @@ pub trait Watch: fmt::Debug {
     /// A broker is paused, or cut off from all others, until a time.
     fn out_of_touch(&mut self, _at: Mono, _broker: BrokerId, _until: Mono) {}
 
+    /// The disk of a broker hangs until a time.
+    fn hangs(&mut self, _at: Mono, _broker: BrokerId, _until: Mono) {}
+
     /// Bytes of a broker reach an actor. The facts that follow come from them.
     fn answers(&mut self, _at: Mono, _broker: BrokerId, _actor: ActorId) {}
 

@@ -6,15 +6,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_messages::{
-    ConnectionId, FetchPart, FetchParts, FetchedPart, SessionChange, ShardId, ShardRequest, Ticket,
-};
+use chronik_messages::{ConnectionId, FetchPart, FetchedPart, SessionChange, ShardId, Ticket};
 use chronik_model::{BrokerEpoch, ErrorCode, NodeId, Now, Offset, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::fetch::replica::{SESSION_ID, next_session_epoch};
 use chronik_protocol::fetch::{FetchPartition, FetchRequest};
 
-use super::session::{FINAL, OPEN, Opened, TopicKey, Wanted};
+use super::round::Question;
+use super::session::{FINAL, OPEN, TopicKey, Wanted};
+use super::sessions::{Opened, Opener};
 use super::{FetchSlot, TOPIC_ID_VERSION};
 use crate::{Frontend, FrontendOutput, Slot};
 
@@ -98,30 +98,22 @@ impl FetchSlot {
         }
     }
 
-    /// Asks every shard of a follower's session for the partitions with news. Returns whether there is such a session.
-    pub(super) fn ask_feeds(&mut self, ticket: Ticket, out: &mut Vec<FrontendOutput>) -> bool {
-        let Some(changes) = &mut self.changes else {
-            return false;
-        };
+    /// What the shards of a follower's session are asked, if there is such a session. The first ones may fill the answer, so
+    /// they take turns.
+    pub(super) fn questions_of_session(&mut self, ticket: Ticket) -> Option<Vec<Question>> {
+        let changes = self.changes.as_mut()?;
         self.wanted.clear();
         self.found.clear();
-        (self.outstanding, self.moved) = (changes.len(), false);
-        for (shard, change) in changes {
+        let mut questions = Vec::from_iter(changes.iter_mut().map(|(shard, change)| {
             let (parts, change) = std::mem::take(change);
-            let parts = FetchParts {
-                ticket,
-                parts,
-                max_bytes: self.max_bytes / self.outstanding,
-                watch: self.watches && !self.expired,
-                replica: self.replica,
-                rack: None,
-                is_committed: false,
-                omits_empty_batches: false,
-                session: Some(change),
-            };
-            out.push(FrontendOutput::Shard(*shard, ShardRequest::Fetch(parts)));
-        }
-        true
+            (*shard, parts, Some(change))
+        }));
+        let first = ticket
+            .request
+            .checked_rem(questions.len() as u64)
+            .unwrap_or(0);
+        questions.rotate_left(usize::try_from(first).expect("it is below a length"));
+        Some(questions)
     }
 }
 
@@ -153,9 +145,13 @@ impl Frontend {
         let by_id = version >= TOPIC_ID_VERSION;
         let is_follower = fetch.is_from_follower() && self.is_from_broker(id);
         if !(is_follower && by_id) || fetch.session_epoch == FINAL {
-            let opened = (self.sessions).open(now.mono, fetch, by_id, &self.env.view.image);
-            self.observations.extend(self.sessions.take_change());
-            return Ok((opened?, None));
+            let opener = Opener {
+                now: now.mono,
+                image: &self.env.view.image,
+                slots: crate::session_slots(&self.env.view),
+                ids: &mut self.session_ids,
+            };
+            return Ok((self.env.config.sessions.open(fetch, by_id, opener)?, None));
         }
         let shard_count = self.env.config.shard_count;
         let connection = self.connections.of_request(id);
@@ -165,8 +161,7 @@ impl Frontend {
             .change(fetch, shard_count)?;
         let opened = Opened {
             session_id: SESSION_ID,
-            incremental: false,
-            wanted: Vec::new(),
+            ..Opened::default()
         };
         Ok((opened, Some(changes)))
     }

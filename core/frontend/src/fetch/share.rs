@@ -162,6 +162,19 @@ impl ShareRequests {
         }
     }
 
+    /// Goes on with a request that has stood in line for memory. Returns `false` if it is not its turn yet.
+    pub(crate) fn take_room(&mut self, cx: &mut StepContext<'_>, ticket: Ticket) -> bool {
+        let Some(mut pending) = self.0.remove(&ticket) else {
+            return true;
+        };
+        let has_left = match &mut pending.stage {
+            Stage::Acquiring(acquiring) => acquiring.take_room(),
+            Stage::Session | Stage::Refused | Stage::Done => true,
+        };
+        self.pursue(cx, pending);
+        has_left
+    }
+
     /// The timer of a request has run out.
     pub(crate) fn expired(&mut self, cx: &mut StepContext<'_>, ticket: Ticket) {
         let pending = self.0.remove(&ticket);

@@ -22,14 +22,29 @@ pub struct FetchParts {
     pub is_committed: bool,
     /// The frontend removes batches without records, so those of a compacted log have to come in memory.
     pub omits_empty_batches: bool,
-    /// Most bytes over all of them; the first batch is returned even if it is larger.
+    /// Most bytes over all of them.
     pub max_bytes: usize,
+    /// The first batch is returned even if it is larger: no other shard has given one.
+    pub at_least_one: bool,
+    /// Where records may come from.
+    pub reach: Reach,
     /// Send [`ShardReply::FetchReady`] once when one of them can give more than it did now.
     pub watch: bool,
     /// The node whose replicas ask, and its epoch; `None` for consumers.
     pub replica: Option<(NodeId, BrokerEpoch)>,
     /// Set in a follower's session. Then `parts` has only new positions, and [`ShardReply::Fed`] answers.
     pub session: Option<SessionChange>,
+}
+
+/// The records that a Fetch has memory for. A partition with others is answered with [`FetchedPart::needs_room`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reach {
+    /// None.
+    Nothing,
+    /// Those that are in memory already.
+    Tail,
+    /// Also those on disk or in the bucket.
+    All,
 }
 
 /// What a follower's Fetch changes in its session, beside positions.
@@ -82,6 +97,8 @@ pub struct FetchedPart {
     /// Whether there are records behind these that another read would give: a read ends with the
     /// segment that it began in.
     pub more: bool,
+    /// There are records, but they are beyond [`FetchParts::reach`].
+    pub needs_room: bool,
     /// How the bucket has to do with it.
     pub bucket: InBucket,
     /// The follower that the consumer should read from. There are no records then.
@@ -117,6 +134,7 @@ impl FetchedPart {
             log_start: Offset(-1),
             diverging: None,
             more: false,
+            needs_room: false,
             bucket: InBucket::No,
             preferred_replica: None,
             records: Vec::new(),

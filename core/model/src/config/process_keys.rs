@@ -24,9 +24,11 @@ config_keys! { PROCESS:
     "catalog.listener" String [] ANY, ReadOnly Honoured
         "Address for the Iceberg REST catalog of the tables, as host:port. If it is unset, there is no catalog port.";
     "chronik.cores" Int ["0"] between(0, 1024), ReadOnly Honoured
-        "Cores for which the server starts threads. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
+        "Cores for which the server starts threads: up to 8 event loops and 4 shards. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
+    "chronik.disk.threads" Int ["8"] between(1, 256), ReadOnly Honoured
+        "Most disk threads for each of: writes that producers wait for, reads for followers, and reads for consumers. Background syncs get a quarter as many. Threads start only while the others are busy.";
     "chronik.memory.state.bytes" Long ["0"] at_least(0), ReadOnly Honoured
-        "Memory in bytes that producers, transactional ids, groups, members and partitions may each take, beside chronik.memory.bytes. 0 means a third of the memory of the container or machine.";
+        "Memory in bytes that producers, transactional ids, groups, members, partitions and fetch sessions may take together, beside chronik.memory.bytes. 0 derives it from the memory of the container or machine.";
     "chronik.mirror.config.dir" String [] ANY, ReadOnly Honoured
         "Directory with the files of client properties, for TLS and authentication, that mirrors may name. If it is unset, mirrors reach only sources without either.";
     "chronik.remote.attach.urls" List [""] ANY, ReadOnly Honoured

@@ -46,7 +46,11 @@ impl Form<'_> {
         const ZERO: Option<Level> = Some(Level::ZERO);
         const ONE: Option<Level> = Some(Level::ONE);
         const TWO: Option<Level> = Some(Level::TWO);
+        const THREE: Option<Level> = Some(Level::THREE);
         match self {
+            // Level 3, which is open until the next release.
+            Self::Field("clock") => THREE,
+
             // Level 2, which is released.
             Self::Field("trim") => TWO,
             Self::Request(28, 6) | Self::Request(42, 3) | Self::Request(88 | 89, 1) | Self::Request(93 | 94, 0) => TWO,
@@ -182,7 +186,8 @@ mod tests {
         "journal",
         "snapshot",
     ];
-    const FIELDS: [&str; 8] = [
+    const FIELDS: [&str; 9] = [
+        "clock",
         "address range",
         "lag",
         "longest transaction",

@@ -8,6 +8,7 @@ use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::{Reader, RequestHeader, WireError, Writer};
 
 use super::PeersConfig;
+use super::clocks::Reading;
 
 /// The tagged field with the highest level that the sender knows (u8). A version without levels sends none, and skips it.
 const KNOWN_TAG: u32 = 0;
@@ -127,11 +128,26 @@ pub(super) fn read_answer(frame: &Bytes) -> Option<(ControllerReply, Offset)> {
     Some((reply, offset))
 }
 
-pub(super) fn encode_pong(correlation_id: i32) -> Bytes {
-    let mut frame = start_frame(size_of::<i32>());
-    Writer::new(&mut frame, true).i32(correlation_id);
-    seal_frame(&mut frame, 0).expect("four bytes are far below 2 GiB");
+/// From level 3 on the times follow: the node's own, and the agreed one or -1. Earlier versions read only the correlation id.
+pub(super) fn encode_pong(correlation_id: i32, reading: Reading, level: Level) -> Bytes {
+    let mut frame = start_frame(size_of::<(i32, i64, i64)>());
+    let mut writer = Writer::new(&mut frame, true);
+    writer.i32(correlation_id);
+    if Form::Field("clock").since().is_some_and(|it| it <= level) {
+        writer.i64(reading.own_ms);
+        writer.i64(reading.agreed_ms.unwrap_or(-1));
+    }
+    seal_frame(&mut frame, 0).expect("three numbers are far below 2 GiB");
     frame.freeze()
+}
+
+pub(super) fn read_pong(frame: &Bytes) -> Option<Reading> {
+    let mut reader = Reader::new(frame, true);
+    reader.i32().ok()?;
+    Some(Reading {
+        own_ms: reader.i64().ok()?,
+        agreed_ms: Some(reader.i64().ok()?).filter(|it| *it >= 0),
+    })
 }
 
 /// The answer to a greeting. A version without levels neither sends nor reads what follows the greeting.

@@ -218,7 +218,8 @@ fn a_pong_vouches_only_for_a_heartbeat_that_left_before_its_ping() {
         reports: Vec::new(),
         readings: chronik_controller::Readings::default(),
     };
-    let pong = || PeersInput::Frame(link, encode_pong(0).slice(4..));
+    let reading = Clocks::default().reading(Now::default());
+    let pong = || PeersInput::Frame(link, encode_pong(0, reading, Level::TWO).slice(4..));
     sent(&step(&mut one, 10, PeersInput::PingAll));
     sent(&step(&mut one, 11, PeersInput::Heartbeat(TWO, heartbeat)));
     assert_eq!(times(&step(&mut one, 40, pong())), (10, None));

@@ -294,7 +294,7 @@ fn takes(replicas: &Replicas, slot: LogSlot, appends: Appends) -> bool {
     match replicas.store.check_writable(slot) {
         // Heartbeats go on below min ISR. Otherwise every session would have expired when the followers are back.
         Ok(()) => appends != Appends::Records || replicas.led(slot).replica.has_min_isr(),
-        Err(StoreError::Full) => appends != Appends::Records,
+        Err(StoreError::Full | StoreError::Hanging) => appends != Appends::Records,
         Err(StoreError::Offline(_) | StoreError::LogFailed(_)) => appends == Appends::Nothing,
     }
 }

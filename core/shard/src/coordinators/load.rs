@@ -118,6 +118,7 @@ impl<C: Kind> Host<C> {
                 max_bytes: READ_BYTES,
                 at_least_one: true,
                 as_range: false,
+                is_urgent: true,
             };
             let ticket = cx.replicas.read_ticket();
             match cx.replicas.store.read(slot, &request, ticket) {

@@ -301,7 +301,7 @@ fn a_snapshot_without_a_topic_removes_its_offsets() {
 fn a_load_is_tried_again_unless_the_log_is_damaged() {
     for (kind, reads) in [(DiskErrorKind::Failed, 1), (DiskErrorKind::Corrupt, 0)] {
         let mut bench = with_written_commit();
-        bench.shard.set_tail_bytes(0);
+        bench.shard.replicas.store.set_tail_bytes(0);
         bench.step(ShardInput::EndTurn);
         let out = &mut ShardOutputs::default();
         bench.shard.coordinate(out).resign(LogSlot(0));

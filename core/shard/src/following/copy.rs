@@ -224,7 +224,12 @@ mod tests {
             next_log_id: 2,
             ..crate::testing::config()
         };
-        let mut shard = Shard::new(config, Vec::new(), Vote::default());
+        let mut shard = Shard::new(
+            config,
+            chronik_memory::Memory::unlimited(),
+            Vec::new(),
+            Vote::default(),
+        );
         let mut log = PartitionLog::new(
             LogId(1),
             PARTITION,

@@ -21,7 +21,12 @@ fn step(shard: &mut Shard, input: ShardInput) -> ShardOutputs {
 }
 
 fn without_entries(vote: Vote) -> Shard {
-    Shard::new(config(), Vec::new(), vote)
+    Shard::new(
+        config(),
+        chronik_memory::Memory::unlimited(),
+        Vec::new(),
+        vote,
+    )
 }
 
 /// A follower hears of term 3, of entry 1, and that this entry is committed. Nothing is durable yet.

@@ -5,7 +5,7 @@
 //! ```
 
 use chronik_messages::{
-    BucketReads, ConnectionId, FetchPart, FetchedPart, FrontendId, InBucket, Message, Piece,
+    BucketReads, ConnectionId, FetchPart, FetchedPart, FrontendId, InBucket, Message, Piece, Reach,
     ShardId, ShardReply, TierNews,
 };
 use chronik_model::tier::Head;
@@ -54,6 +54,9 @@ impl Round<'_> {
     ) {
         let (ticket, partition, from) = (self.fetch.ticket, part.partition, part.offset);
         self.watched.push(partition);
+        if self.fetch.reach != Reach::All {
+            return self.leave_unread(fetched);
+        }
         let wishes = self.wishes.get_or_insert_with(|| {
             Box::new(Wishes {
                 message: BucketReads {

@@ -36,13 +36,16 @@ struct Finding {
 }
 
 impl Damage {
-    fn note(&mut self, partition: TopicPartition, offset: Offset, reason: &str) {
+    /// Returns whether that is news.
+    fn note(&mut self, partition: TopicPartition, offset: Offset, reason: &str) -> bool {
         let known = self.findings.get(&partition);
-        if known.is_none_or(|known| known.offset < offset) {
+        let is_news = known.is_none_or(|known| known.offset < offset);
+        if is_news {
             let reason = reason.to_owned();
             self.findings.insert(partition, Finding { offset, reason });
             self.found.push(partition);
         }
+        is_news
     }
 
     pub(super) fn forget(&mut self, partition: TopicPartition) {
@@ -54,12 +57,14 @@ impl Damage {
 impl Replicas {
     /// The store has failed the whole log.
     #[cold]
-    pub(crate) fn note_failure(&mut self, slot: LogSlot) {
+    pub(crate) fn note_failure(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
         let log = self.store.log(slot).expect("the log has just failed");
         if let Some(reason) = &log.failed
             && self.logs.contains_key(&log.partition)
         {
-            self.damage.note(log.partition, Offset(i64::MAX), reason);
+            let is_news = self.damage.note(log.partition, Offset(i64::MAX), reason);
+            let line = || format!("{} is offline: {reason}", log.directory);
+            out.warnings.extend(is_news.then(line));
         }
     }
 

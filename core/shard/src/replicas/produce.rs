@@ -152,6 +152,9 @@ impl Replicas {
                     append_time_ms: append_time_ms.unwrap_or(-1),
                 });
             }
+            if self.refuses_new_producers && log.producers.epoch(sequenced.producer_id).is_none() {
+                return Err(ErrorCode::PolicyViolation);
+            }
             if (!self.setbacks.is_empty() || led.is_new(now.mono))
                 && let Some(error) = self.cause_of_hidden_gap(now, slot, part)
             {

@@ -3,6 +3,7 @@
 //! So a fetch that needs the disk is parked, and begins anew when the records are in memory. One that has records of another
 //! partition does not wait.
 
+use chronik_memory::ShardMemory;
 use chronik_messages::{Acquire, AcquiredPart, Piece, ShareReply};
 use chronik_model::{ErrorCode, Now, Offset, TopicPartition};
 use chronik_share::partition::Loan;
@@ -153,8 +154,11 @@ impl Shares {
             self.read_window(&key, from, round.records, cx);
         }
         let hosted = self.hosted.get_mut(&key).expect("it is open");
-        let tail_bytes = cx.config.limits.tail_bytes;
-        self.windows.shrink(hosted.number, tail_bytes);
+        let store = &cx.replicas.store;
+        match store.memory().may_cache_reads() {
+            true => self.windows.shrink(hosted.number, store.tail_bytes()),
+            false => self.windows.clear(),
+        }
         if loan.taken().is_empty() {
             return hosted.error().map_or(Ok(()), Err);
         }
@@ -172,6 +176,13 @@ impl Shares {
             count,
         });
         Ok(())
+    }
+
+    /// Drops the batches that are kept for later fetches, if others wait for their memory.
+    pub(crate) fn look_at_memory(&mut self, memory: &ShardMemory) {
+        if !self.windows.is_empty() && !memory.may_cache_reads() {
+            self.windows.clear();
+        }
     }
 
     /// Adds to a loan what its share-partition has in its window. Returns the offset that has to be read next, if one has.

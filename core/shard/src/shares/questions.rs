@@ -90,6 +90,8 @@ impl Shares {
             watch: false,
             replica: None,
             session: None,
+            at_least_one: true,
+            reach: chronik_messages::Reach::All,
         };
         let first = cx.out.replies.len();
         cx.fetch(&fetch);

@@ -118,6 +118,12 @@ impl OffsetMap {
         self.used == 0
     }
 
+    /// The memory that it takes.
+    #[must_use]
+    pub const fn size_bytes(&self) -> usize {
+        self.entries.len() * ENTRY_BYTES
+    }
+
     /// Most keys that fit.
     #[must_use]
     pub const fn capacity(&self) -> usize {

@@ -39,6 +39,7 @@ impl Pass {
                 end_position: 0,
                 offsets: Offsets::Sparse(Offset(i64::MAX)),
                 max_bytes: usize::MAX,
+                at_least_one: true,
             },
             map: OffsetMap::new(keys, map_bytes, seed),
             transactions: SeenTransactions::default(),

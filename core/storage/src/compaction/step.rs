@@ -185,6 +185,7 @@ mod tests {
                 end_position,
                 offsets: Offsets::Dense,
                 max_bytes: 1,
+                at_least_one: true,
             },
             map: OffsetMap::new(100, 10_000, 7),
             transactions: SeenTransactions::default(),

@@ -34,8 +34,6 @@ use self::producer::{Activity, Producer};
 pub const BATCHES_REMEMBERED: usize = 5;
 /// Producers remembered per partition; the longest idle ones give way, unless they have an open transaction.
 pub const MAX_PRODUCERS: usize = 100_000;
-/// So many producers of a partition stay, even if the node is short of memory.
-pub const MIN_PRODUCERS: usize = 1_000;
 /// Producers of a partition that are unpacked at most.
 const MAX_ACTIVE: usize = 2_048;
 /// It takes at least so many new producers until all are packed.
@@ -310,21 +308,17 @@ impl ProducerTable {
         entries + places * size_of::<(i64, Producer)>() + self.idle.memory_bytes()
     }
 
-    /// Forgets the eighth that is idle for longest, except those with an open transaction and the newest [`MIN_PRODUCERS`].
-    /// A search for the longest idle one alone would cost as much. Returns how many are forgotten.
-    pub(crate) fn forget_longest_idle(&mut self) -> usize {
-        if self.len() <= MIN_PRODUCERS {
-            return 0;
-        }
+    /// Forgets the eighth that is idle for longest, except those with an open transaction. A search for the longest idle one
+    /// alone would cost as much.
+    fn forget_longest_idle(&mut self) {
         self.pack(|_| true);
         let ended = self.idle.iter(|_| true).filter(|it| !it.is_in_transaction);
         let mut ended = Vec::from_iter(ended.map(|it| (it.last_offset, it.id)));
-        let count = (ended.len().div_ceil(8)).min(ended.len().saturating_sub(MIN_PRODUCERS));
+        let count = ended.len().div_ceil(8).min(ended.len().saturating_sub(1));
         if count > 0 {
             let kept = *ended.select_nth_unstable(count).1;
             (self.idle).remove_where(|it| !it.is_in_transaction && (it.last_offset, it.id) < kept);
         }
-        count
     }
 
     /// Unpacks a producer, or adds one. Only new producers displace the others, so a steady set of them stays unpacked.

@@ -68,6 +68,7 @@ impl PartitionLog {
                 end_position: segment.written_bytes,
                 offsets: self.offsets_of(segment),
                 max_bytes,
+                at_least_one: true,
             },
             next_segment: next.filter(|next| *next <= bound && segment.unwritten_bytes() == 0),
         }

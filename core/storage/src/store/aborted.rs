@@ -183,11 +183,9 @@ impl LogStore {
             segment,
             waiter,
         };
-        let count = log.segment(segment).map_or(0, |it| it.aborted_count);
         let op = DiskOp::ReadIndex {
             file: log.file_of(segment),
             kind: IndexKind::Aborted,
-            read_bytes: (count as usize).saturating_mul(size_of::<AbortedTransaction>()),
         };
         self.request(op, Pending::Transactions(Box::new(Job::LoadList(wanted))));
     }
@@ -270,13 +268,16 @@ impl LogStore {
         let bytes = size_of_val(list.as_slice());
         let segment = self.same_segment(slot, log_id, wanted.segment);
         segment.expect("the segment lacked its list").aborted = Some(list);
-        self.indexes.push(LoadedIndex {
-            slot,
-            log_id,
-            segment: wanted.segment,
-            kind: IndexKind::Aborted,
-            bytes,
-        });
+        self.indexes.push(
+            &self.memory,
+            LoadedIndex {
+                slot,
+                log_id,
+                segment: wanted.segment,
+                kind: IndexKind::Aborted,
+                bytes,
+            },
+        );
         let completion = self.wake(wanted.waiter, Ok(()));
         self.let_go_of_indexes();
         completion

@@ -26,7 +26,10 @@ impl LogStore {
     /// Takes the next step of a commit in bulk. What comes meanwhile is for the next one, and is written already
     /// where it is much.
     pub(super) fn push_bulk(&mut self, slot: LogSlot) {
-        let log = self.held(slot);
+        let log = self.logs.get(slot).expect("the caller holds the log");
+        if log.bulk.is_some() && !mutant!(BulkWaitsInBackground) {
+            self.outbox.hurry(log.log_id);
+        }
         // A cut or a change of mode that is on its way goes first.
         let Some(bulk) = log.bulk.filter(|_| log.is_steady()) else {
             return;

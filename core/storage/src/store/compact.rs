@@ -78,6 +78,13 @@ impl LogStore {
         run.is_some_and(|run| run.asked.is_none())
     }
 
+    /// The size in bytes of the table of keys of the compaction that is underway; `None` without one.
+    #[must_use]
+    #[inline]
+    pub fn compaction_bytes(&self) -> Option<usize> {
+        self.compactor.run.as_ref().map(|run| run.map_bytes)
+    }
+
     /// What compactions have done so far.
     #[must_use]
     pub fn compaction_stats(&self) -> CompactionStats {
@@ -277,6 +284,7 @@ impl LogStore {
                 end_position: source.bytes,
                 offsets: log.offsets_of(segment),
                 max_bytes: STEP_BYTES,
+                at_least_one: true,
             },
             map,
             transactions: std::mem::take(&mut run.transactions),

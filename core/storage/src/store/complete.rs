@@ -165,6 +165,9 @@ impl LogStore {
         }
         let result = result.and_then(expect_batches);
         if let Ok(selected) = &result {
+            if selected.is_next_too_large {
+                return Some(Completion::read(ticket, result));
+            }
             if selected.bytes.is_empty() {
                 return self.read_on(slot, log_id, segment, request, ticket);
             }
@@ -246,6 +249,7 @@ impl LogStore {
         result: Result<DiskData, DiskError>,
     ) {
         let is_full = |error: &DiskError| error.kind == DiskErrorKind::Full;
+        let result = self.fail_if_removed(slot, log_id, result);
         if let Err(error) = result
             && !(is_full(&error) && mutant!(FullDiskIgnored))
         {
@@ -296,6 +300,26 @@ impl LogStore {
             self.sync_done(slot, log_id, extent, Ok(DiskData::Done));
         }
         self.shrink_tail();
+    }
+
+    /// Fails a log whose file another process has removed. The operation then counts as done: the log acknowledges nothing
+    /// any more, and must not keep the journal from being trimmed for the others.
+    fn fail_if_removed(
+        &mut self,
+        slot: LogSlot,
+        log_id: LogId,
+        result: Result<DiskData, DiskError>,
+    ) -> Result<DiskData, DiskError> {
+        match (result, self.same_log(slot, log_id)) {
+            (Err(error), Some(log))
+                if error.kind == DiskErrorKind::NotFound && log_id != LogId::METADATA =>
+            {
+                log.failed
+                    .get_or_insert_with(|| format!("its files were removed or moved: {error}"));
+                Ok(DiskData::Done)
+            }
+            (result, _) => result,
+        }
     }
 
     /// Segments that take no more appends get their index files and are made durable.
@@ -373,7 +397,7 @@ impl LogStore {
         extent: Extent,
         result: Result<DiskData, DiskError>,
     ) {
-        if let Err(error) = result {
+        if let Err(error) = self.fail_if_removed(slot, log_id, result) {
             if mutant!(FailedSyncRetried) {
                 return self.sync_segments(slot);
             }
@@ -476,18 +500,24 @@ impl LogStore {
         let bytes = index.size_bytes();
         segment.index = index;
         segment.index_state = IndexState::Complete;
-        self.indexes.push(LoadedIndex {
-            slot,
-            log_id,
-            segment: id,
-            kind: IndexKind::Offsets,
-            bytes,
-        });
+        self.indexes.push(
+            &self.memory,
+            LoadedIndex {
+                slot,
+                log_id,
+                segment: id,
+                kind: IndexKind::Offsets,
+                bytes,
+            },
+        );
         self.let_go_of_indexes();
     }
 
     pub(super) fn let_go_of_indexes(&mut self) {
-        while let Some(oldest) = self.indexes.pop_above(self.limits.index_bytes) {
+        while let Some(oldest) = self
+            .indexes
+            .pop_evicted(&self.memory, self.limits.index_bytes)
+        {
             let segment = self.same_segment(oldest.slot, oldest.log_id, oldest.segment);
             match (segment, oldest.kind) {
                 (Some(segment), IndexKind::Aborted) => segment.aborted = None,

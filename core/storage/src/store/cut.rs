@@ -167,6 +167,7 @@ impl LogStore {
             end_position,
             offsets: log.offsets_of(segment),
             max_bytes: 0,
+            at_least_one: true,
         };
         let pending = Pending::Locate {
             slot,

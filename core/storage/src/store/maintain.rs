@@ -297,11 +297,6 @@ impl LogStore {
         self.push_transactions(slot);
     }
 
-    /// Forgets some of the producers that are idle for longest, to free memory. Returns how many.
-    pub fn forget_longest_idle(&mut self, slot: LogSlot) -> usize {
-        self.held_mut(slot).producers.forget_longest_idle()
-    }
-
     /// Removes a log for good. Its id is never used again.
     pub fn delete(&mut self, slot: LogSlot) {
         self.end_return(self.held(slot).log_id, Err(TransferError::Changed));

@@ -2,13 +2,14 @@
 //!
 //! **Invariants:** each operation completes once. A log has at most one write-back under way.
 
+use std::collections::BTreeSet;
 use std::collections::hash_map::Entry;
 
 use chronik_model::{LogId, Offset};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::Pending;
-use crate::request::{DiskOp, DiskRequest, DiskToken};
+use crate::request::{DiskOp, DiskRequest, DiskToken, Priority};
 
 /// The disk operations of one store that have not completed.
 #[derive(Debug, Default)]
@@ -20,11 +21,17 @@ pub(super) struct Outbox {
     writing: FxHashSet<LogId>,
     /// Logs with syncs under way, and how many.
     syncing: FxHashMap<LogId, usize>,
+    /// The writes and syncs that an acknowledgement waits for.
+    awaited: BTreeSet<DiskToken>,
+    /// By log: its newest other write or sync.
+    unhurried: FxHashMap<LogId, DiskToken>,
+    /// See [`Outbox::hurry`]. The host has not taken these yet.
+    hurried: Vec<LogId>,
     next_token: u64,
 }
 
 impl Outbox {
-    pub(super) fn request(&mut self, op: DiskOp, pending: Pending) {
+    pub(super) fn request(&mut self, op: DiskOp, pending: Pending, priority: Priority) {
         if let Pending::Write { log_id, .. } = pending {
             let is_only = self.writing.insert(log_id);
             assert!(is_only, "a log has one write-back at a time");
@@ -34,8 +41,36 @@ impl Outbox {
         }
         let token = DiskToken(self.next_token);
         self.next_token += 1;
+        if let Pending::Write { log_id, .. } | Pending::Sync { log_id, .. } = pending {
+            if priority == Priority::Urgent {
+                self.awaited.insert(token);
+            } else {
+                self.unhurried.insert(log_id, token);
+            }
+        }
         self.pending.insert(token, pending);
-        self.requests.push(DiskRequest { token, op });
+        self.requests.push(DiskRequest {
+            token,
+            op,
+            priority,
+        });
+    }
+
+    /// An acknowledgement waits for what the log has asked for already.
+    pub(super) fn hurry(&mut self, log_id: LogId) {
+        if let Some(token) = self.unhurried.remove(&log_id) {
+            self.hurried.push(log_id);
+            (self.awaited).extend(self.pending.contains_key(&token).then_some(token));
+        }
+    }
+
+    #[inline]
+    pub(super) fn oldest_awaited(&self) -> Option<DiskToken> {
+        self.awaited.first().copied()
+    }
+
+    pub(super) fn take_hurried(&mut self) -> Vec<LogId> {
+        std::mem::take(&mut self.hurried)
     }
 
     pub(super) fn take_requests(&mut self) -> Vec<DiskRequest> {
@@ -58,6 +93,12 @@ impl Outbox {
             *count.get_mut() -= 1;
             if *count.get() == 0 {
                 count.remove();
+            }
+        }
+        if let Pending::Write { log_id, .. } | Pending::Sync { log_id, .. } = pending {
+            self.awaited.remove(&token);
+            if !self.is_writing(log_id) && !self.is_syncing(log_id) {
+                self.unhurried.remove(&log_id);
             }
         }
         pending

@@ -3,10 +3,9 @@
 //! Batches that come together and follow each other in their segment stay together: the segment, the tail and the
 //! memory's accounts have one stretch of bytes instead of many small ones.
 
-use std::sync::Arc;
-
 use crate::log::LogSlot;
 use bytes::{Bytes, BytesMut};
+use chronik_memory::Kind;
 use chronik_model::LogId;
 
 use super::LogStore;
@@ -15,12 +14,6 @@ use crate::log::placement::Placement;
 /// Bytes that are allocated at once, for many batches; a larger one gets as much as it takes.
 const CHUNK_BYTES: usize = 256 << 10;
 
-/// Accounts for the memory of batches that do not come from the journal.
-pub trait Keep: std::fmt::Debug + Send + Sync {
-    /// The same bytes, accounted for until the last slice of them is gone.
-    fn keep(&self, bytes: Bytes) -> Bytes;
-}
-
 /// Batches that go to their segments without the journal.
 #[derive(Debug, Default)]
 pub(super) struct PastJournal {
@@ -28,7 +21,6 @@ pub(super) struct PastJournal {
     pub(super) slots: Vec<LogSlot>,
     chunk: BytesMut,
     run: Option<OpenRun>,
-    keeper: Option<Arc<dyn Keep>>,
 }
 
 /// What lies in the chunk, as long as more may follow.
@@ -40,11 +32,6 @@ struct OpenRun {
 }
 
 impl LogStore {
-    /// Sets the account for batches that go past the journal. The journal accounts for its frames itself.
-    pub fn account_with(&mut self, keeper: Arc<dyn Keep>) {
-        self.past_journal.keeper = Some(keeper);
-    }
-
     /// Copies one batch and returns its bytes for patching. The log has it in its tail after
     /// [`LogStore::end_run`].
     pub(super) fn append_past_journal(
@@ -101,11 +88,7 @@ impl LogStore {
     ) {
         assert!(!self.has_open_run(), "runs reach the tail in order");
         let length = bytes.len();
-        let bytes = match &self.past_journal.keeper {
-            Some(keeper) => keeper.keep(bytes),
-            None => bytes,
-        };
-
+        let bytes = self.memory.node().take(Kind::Batches, length).keep(bytes);
         let log = self.held_mut(slot);
         assert_eq!(
             (log.log_id, log.generation),
@@ -124,8 +107,7 @@ impl LogStore {
         if self.past_journal.slots.last() != Some(&slot) {
             self.past_journal.slots.push(slot);
         }
-        self.resident
-            .push(length, vec![(slot, log_id, placement.last_offset)]);
+        self.push_resident(length, vec![(slot, log_id, placement.last_offset)]);
     }
 
     /// Whether batches wait for [`LogStore::end_run`].

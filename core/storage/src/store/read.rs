@@ -23,6 +23,8 @@ pub struct ReadRequest {
     pub at_least_one: bool,
     /// Whether the answer may be a range of a segment's file: a [`Completion::Range`].
     pub as_range: bool,
+    /// Whether replication or a coordinator waits for it, so that it goes before the reads of consumers.
+    pub is_urgent: bool,
 }
 
 /// What waits for the index of a segment, which tells where in it to look.
@@ -140,7 +142,8 @@ impl LogStore {
         };
         // What compaction has put in the place of a segment lies elsewhere in its file.
         let segment = log.segment(SegmentId::appended(run.segment))?.id();
-        let may_be_lent = request.as_range && size > most && is_there;
+        let fits = request.at_least_one || size <= request.max_bytes;
+        let may_be_lent = request.as_range && size > most && is_there && fits;
         may_be_lent.then_some(((slot, log.log_id, segment), range))
     }
 
@@ -171,6 +174,7 @@ impl LogStore {
                 end_position: range.end.position,
                 offsets: log.offsets_of(known),
                 max_bytes: request.max_bytes,
+                at_least_one: true,
             },
             may_pin: true,
         };
@@ -209,6 +213,7 @@ impl LogStore {
             end_position: end.map_or(segment.written_bytes, |end| end.position),
             offsets: log.offsets_of(segment),
             max_bytes: request.max_bytes,
+            at_least_one: request.at_least_one,
         };
         let range = end
             .filter(|_| request.as_range && start.offset == request.from && log.cuts.is_empty())
@@ -288,10 +293,6 @@ impl LogStore {
     ) {
         let log = self.held(slot);
         let (log_id, file) = (log.log_id, log.file_of(segment));
-        let read_bytes = match question {
-            IndexLookup::Read(request) => request.max_bytes,
-            IndexLookup::Timestamp { .. } => 0,
-        };
         let pending = Pending::Index {
             slot,
             log_id,
@@ -300,14 +301,7 @@ impl LogStore {
             ticket,
         };
         let kind = IndexKind::Offsets;
-        self.request(
-            DiskOp::ReadIndex {
-                file,
-                kind,
-                read_bytes,
-            },
-            pending,
-        );
+        self.request(DiskOp::ReadIndex { file, kind }, pending);
     }
 
     /// The index that a question waited for is there, or never will be.
@@ -429,6 +423,7 @@ pub(super) fn read_completion(
         position: 0,
         base_offset: from,
         next_offset,
+        is_next_too_large: false,
     };
     Completion::read(ticket, Ok(selected))
 }

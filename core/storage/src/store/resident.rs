@@ -18,6 +18,8 @@ pub(super) type Share = (LogSlot, LogId, Offset);
 #[derive(Debug)]
 struct Buffer {
     bytes: usize,
+    /// Its place in the node's [`Cache::Tail`](chronik_memory::Cache::Tail).
+    stamp: u64,
     shares: Vec<Share>,
 }
 
@@ -40,7 +42,7 @@ impl Resident {
         self.buffers.capacity() * size_of::<Buffer>() + self.share_room * size_of::<Share>()
     }
 
-    pub(super) fn push(&mut self, bytes: usize, mut shares: Vec<Share>) {
+    pub(super) fn push(&mut self, bytes: usize, stamp: u64, mut shares: Vec<Share>) {
         assert!(
             shares.is_sorted_by(|one, next| one.0 < next.0),
             "a log has one share of a buffer"
@@ -51,7 +53,16 @@ impl Resident {
         }
         self.share_room += shares.capacity();
         self.bytes += bytes;
-        self.buffers.push_back(Buffer { bytes, shares });
+        self.buffers.push_back(Buffer {
+            bytes,
+            stamp,
+            shares,
+        });
+    }
+
+    #[inline]
+    pub(super) fn oldest_stamp(&self) -> Option<u64> {
+        self.buffers.front().map(|buffer| buffer.stamp)
     }
 
     /// The logs that are next to drop the oldest buffer.
@@ -107,7 +118,7 @@ mod tests {
     fn a_frame_of_many_batches_keeps_room_only_for_its_logs() {
         let (mut resident, mut shares) = (Resident::default(), Vec::with_capacity(10_000));
         shares.push((LogSlot(0), LogId(1), Offset::ZERO));
-        resident.push(10, shares);
+        resident.push(10, 0, shares);
         assert_eq!(resident.share_room, 1);
         resident.pop();
         assert_eq!(resident.share_room, 0);
@@ -120,7 +131,7 @@ mod tests {
                 .map(|slot| (LogSlot(slot), LogId(1), Offset::ZERO))
                 .collect();
             let (mut resident, mut dropped) = (Resident::default(), Vec::new());
-            resident.push(10, shares.clone());
+            resident.push(10, 0, shares.clone());
             while resident.bytes() > 0 {
                 assert!(resident.oldest().len() <= EVICTED_TOGETHER);
                 dropped.extend_from_slice(resident.oldest());

@@ -158,6 +158,7 @@ impl Upload {
             max_bytes: self.room.min(STEP_BYTES),
             at_least_one: true,
             as_range: false,
+            is_urgent: false,
         }
     }
 

@@ -1,5 +1,6 @@
 //! Moving the tail into the segments, and letting memory go.
 
+use chronik_memory::Cache;
 use chronik_model::{LogId, Offset, mutant};
 
 use super::{Extent, LogStore, Pending, Token};
@@ -14,7 +15,14 @@ impl LogStore {
     /// Whether [`LogStore::end_turn`] would do anything.
     #[must_use]
     pub fn wants_end_turn(&self) -> bool {
-        !self.past_journal.slots.is_empty() || self.resident.bytes() > self.limits.tail_bytes
+        !self.past_journal.slots.is_empty() || self.is_tail_too_long()
+    }
+
+    #[inline]
+    fn is_tail_too_long(&self) -> bool {
+        let is_evicted = |stamp| self.memory.is_evicted(Cache::Tail, stamp);
+        self.resident.bytes() > self.limits.tail_bytes
+            || self.resident.oldest_stamp().is_some_and(is_evicted)
     }
 
     /// Ends a turn: what was appended without the journal goes to the segments now, as
@@ -134,7 +142,7 @@ impl LogStore {
     /// Lets the oldest frames go while there are more than the budget allows; those that are not
     /// written yet are written first.
     pub(super) fn shrink_tail(&mut self) {
-        while self.resident.bytes() > self.limits.tail_bytes {
+        while self.is_tail_too_long() {
             let entries = self.resident.oldest().to_vec();
             let mut waits = false;
             for (slot, log_id, last) in &entries {

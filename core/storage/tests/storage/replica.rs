@@ -163,6 +163,7 @@ fn read(shell: &mut Shell, model: &Model, rng: &mut Rng, id: u64, reads: &mut Ve
         max_bytes: usize::try_from(rng.below(9000)).unwrap(),
         at_least_one: true,
         as_range: false,
+        is_urgent: false,
     };
     match shell.store.read(slot, &request, reads.len() as u64) {
         ReadOutcome::OnDisk => reads.push((id, from)),

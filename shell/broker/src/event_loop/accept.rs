@@ -171,7 +171,6 @@ impl EventLoop {
         }
         drop(self.poll.registry().deregister(&mut connection.stream));
         self.free.push(id.index);
-        self.queued -= usize::from(connection.queued);
         self.counters.connection_closed(connection.listener);
         self.step(now, FrontendInput::Closed(id));
     }
@@ -184,8 +183,6 @@ impl EventLoop {
         if std::mem::replace(&mut self.config.idle, idle) != idle {
             self.next_sweep = now.mono;
         }
-        // The memory budget may have grown.
-        self.hub.memory.settle();
     }
 
     /// Closes connections that have been idle for too long, and says when to look again.

@@ -2,28 +2,23 @@
 
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use chronik_memory::{Kind, Lease, Memory};
 use chronik_model::Mono;
-use chronik_node::{ConnectionId, FrameError, FrameLimits, FrameReader, Piece, Pieces};
+use chronik_node::{
+    ConnectionId, FrameError, FrameLimits, FrameReader, Piece, Pieces, SocketState,
+};
 use mio::net::TcpStream;
 
 use super::encrypted::Encrypted;
 use super::output::Output;
 use super::receive::receive;
 use crate::connection_limits::Pass;
-use crate::memory::{Kind, Lease, Memory};
 
 /// A connection with this much output waiting hands in no more requests.
 pub(super) const MAX_OUTPUT_BYTES: usize = 1 << 20;
 
-/// How long a request has to pick up speed.
-const TRICKLES_AFTER: Duration = Duration::from_secs(2);
-/// Slowest pace of a request that others wait for: 64 kB/s.
-const LEAST_BYTES_PER_MS: usize = 64;
-/// How long one may take in all, so that a larger one has to come faster.
-const LONGEST_MS: usize = 20_000;
 /// Of a request that has not begun, no more is read while others stand in line for memory.
 const FIRST_BYTES: usize = 8 << 10;
 
@@ -36,7 +31,11 @@ pub(super) struct Connection {
     pub(super) tls: Option<Box<Encrypted>>,
     /// Number of the listener that it came by.
     pub(super) listener: usize,
+    /// When bytes last came in or went out.
     pub(super) last_active: Mono,
+    pub(super) last_received: Mono,
+    /// When the socket was last written to. A blocked one is not, until its client reads.
+    pub(super) last_sent: Mono,
     /// The socket takes no more; writability is waited for.
     pub(super) blocked: bool,
     /// The client sends nothing more, so that a read has to find the end of what it sent.
@@ -47,12 +46,8 @@ pub(super) struct Connection {
     pub(super) closing: bool,
     /// Reading stopped because of too much output.
     pub(super) starved_by_output: bool,
-    /// The request that is on its way in stands in line for memory.
-    pub(super) queued: bool,
-    /// Memory of the request that is on its way in.
-    pub(super) lease: Option<Lease>,
-    /// When it got that memory.
-    pub(super) admitted: Mono,
+    /// Memory of the frame that a stranger is sending, and when it got that.
+    pub(super) login_lease: Option<(Lease, Mono)>,
     /// Requests that were read, and wait for others of the same connection.
     set_aside: Bytes,
     reader: FrameReader,
@@ -100,14 +95,14 @@ impl Connection {
             tls,
             listener,
             last_active: now,
+            last_received: now,
+            last_sent: now,
             blocked: false,
             hung_up: false,
             is_stranger: false,
             closing: false,
             starved_by_output: false,
-            queued: false,
-            lease: None,
-            admitted: now,
+            login_lease: None,
             set_aside: Bytes::new(),
             reader: FrameReader::new(FrameLimits { max_frame_bytes }),
             output: Output::default(),
@@ -173,36 +168,22 @@ impl Connection {
         self.set_aside = lease.keep(Bytes::copy_from_slice(requests));
     }
 
-    /// Whether the request on its way in comes so slowly that it only keeps others out.
-    pub(super) fn trickles(&self, now: Mono) -> bool {
-        let elapsed = now.since(self.admitted);
-        let size = self.reader.frame_bytes();
-        let received = size.saturating_sub(self.reader.wanted()) as u128;
-        let pace = LEAST_BYTES_PER_MS.max(size / LONGEST_MS);
-        self.lease.is_some()
-            && elapsed > TRICKLES_AFTER
-            && received < elapsed.as_millis() * pace as u128
-    }
-
     /// Size of the request of which a part has come, or 0 if none has.
     pub(super) const fn bytes_of_partial_request(&self) -> usize {
         self.reader.frame_bytes()
     }
 
-    /// Bytes that are held because the client does not read, or does not send the rest of a request.
-    pub(super) fn held_by_its_peer(&self) -> Option<usize> {
-        let unsent = if self.blocked {
-            let records = self
-                .tls
-                .as_ref()
-                .map_or(0, |tls| tls.channel.unsent_bytes());
-            self.output.bytes_in_memory() + records
-        } else {
-            0
-        };
-        let partial = self.lease.as_ref().map_or(0, Lease::bytes);
-        let held = unsent.saturating_add(usize::try_from(partial).unwrap_or(usize::MAX));
-        (held > 0).then_some(held)
+    /// What the frontend needs to know whether the client has stalled.
+    pub(super) fn state(&self) -> SocketState {
+        let records = self.tls.as_ref().map(|tls| tls.channel.unsent_bytes());
+        let unsent = || self.output.bytes_in_memory() + records.unwrap_or(0);
+        SocketState {
+            id: self.id,
+            last_received: self.last_received,
+            missing_bytes: self.reader.wanted(),
+            blocked_since: self.blocked.then_some(self.last_sent),
+            unsent_bytes: if self.blocked { unsent() } else { 0 },
+        }
     }
 
     /// Accounts for small replies that the socket did not take, and lets go of their memory when

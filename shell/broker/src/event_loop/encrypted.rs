@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
+use chronik_memory::{Kind, Lease, Memory};
 use chronik_ports::tls::Channel;
-
-use crate::memory::{Kind, Lease, Memory};
 
 /// The TLS of a connection, with the memory of its buffers.
 #[derive(Debug)]

@@ -76,6 +76,9 @@ impl EventLoop {
         let Some(connection) = place else { return };
         let id = connection.id;
         let before = connection.output_bytes();
+        if !connection.blocked {
+            connection.last_sent = now.mono;
+        }
         let flushed = connection.flush();
         connection.account_small(&self.hub.memory);
         let sent = before - connection.output_bytes();
@@ -121,7 +124,6 @@ fn observe(counters: &LoopCounters, observation: Observation) {
             }
         }
         Observation::ProduceForwarded { took } => counters.produce_forwarded(took),
-        Observation::Sessions { count, bytes } => counters.set_sessions(count, bytes),
         Observation::ForwardingFailed => counters.forwarding_failed(),
         Observation::Malformed => counters.error(),
     }

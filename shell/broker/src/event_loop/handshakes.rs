@@ -9,6 +9,7 @@ use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use chronik_memory::{Kind, Lease};
 use chronik_model::{Mono, Now};
 use chronik_ports::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
 use chronik_runtime::log;
@@ -17,7 +18,6 @@ use mio::{Interest, Token};
 
 use super::EventLoop;
 use crate::connection_limits::Accepted;
-use crate::memory::{Kind, Lease};
 
 /// The token of a handshake is this plus its number.
 pub(super) const FIRST_HANDSHAKE: usize = usize::MAX / 8;
@@ -157,7 +157,7 @@ impl EventLoop {
     pub(super) fn serve_handshakes(&mut self, now: Now) {
         let began = self.hub.clock.mono();
         let end = began + SHARE_OF_TURN + began.since(now.mono) / 4;
-        let share = self.hub.memory.handshake_share() / self.config.loop_count.max(1) as u64;
+        let share = self.hub.memory.slack() / self.config.loop_count.max(1) as u64;
         loop {
             let mut next = self.handshakes.due.pop_front();
             // The last quarter is for the growth of those that have begun.

@@ -2,12 +2,12 @@
 
 use std::cmp::Reverse;
 
+use chronik_memory::Kind;
 use chronik_model::Now;
 use chronik_node::{Client, ConnectionId, LoginFailure, LoginReport};
 use chronik_security::sasl::{JwtError, Refusal};
 
 use super::EventLoop;
-use crate::memory::Kind;
 
 impl EventLoop {
     /// Gives memory to the frame of a client that has not logged in. Such frames never stand in line with requests. They
@@ -15,14 +15,16 @@ impl EventLoop {
     #[cold]
     pub(super) fn admit_stranger(&mut self, now: Now, id: ConnectionId, bytes: usize) {
         let lease = self.hub.memory.take(Kind::Handshakes, bytes);
-        while self.hub.memory.held(Kind::Handshakes) > self.hub.memory.handshake_share() / 2 {
+        while self.hub.memory.held(Kind::Handshakes) > self.hub.memory.slack() / 2 {
             let strangers = self
                 .connections
                 .iter()
                 .flatten()
                 .filter(|it| it.is_stranger);
-            let holding = strangers
-                .filter_map(|it| Some((it.lease.as_ref()?.bytes(), Reverse(it.admitted), it.id)));
+            let holding = strangers.filter_map(|it| {
+                let (lease, since) = it.login_lease.as_ref()?;
+                Some((lease.bytes(), Reverse(*since), it.id))
+            });
             let Some((.., other)) = holding.max() else {
                 break;
             };
@@ -31,7 +33,7 @@ impl EventLoop {
             self.close(now, other);
         }
         if let Some(connection) = self.connection(id) {
-            (connection.lease, connection.admitted) = (Some(lease), now.mono);
+            connection.login_lease = Some((lease, now.mono));
         }
     }
 

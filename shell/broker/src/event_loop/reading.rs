@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
+use chronik_memory::Line;
 use chronik_model::Now;
 use chronik_node::{ConnectionId, FrontendInput};
 
@@ -15,9 +16,6 @@ const READS_PER_TURN: usize = 8;
 impl EventLoop {
     pub(super) fn read_the_unread(&mut self, now: Now) {
         for _ in 0..self.unread.len() {
-            if self.hub.memory.is_short() && !self.has_room_for_requests() {
-                return;
-            }
             let Some(id) = self.unread.pop_front() else {
                 return;
             };
@@ -62,6 +60,21 @@ impl EventLoop {
         !is_full && !connection.closing
     }
 
+    /// Whether there is memory to read more of the connection. If not, it is read again when there is.
+    fn admit(&mut self, now: Now, id: ConnectionId) -> bool {
+        let Some(connection) = self.connection(id) else {
+            return false;
+        };
+        let bytes = connection.bytes_of_partial_request();
+        if bytes == 0 || !connection.is_stranger {
+            return self.frontend.has_memory_for(now, id, bytes);
+        }
+        if connection.login_lease.is_none() {
+            self.admit_stranger(now, id, bytes);
+        }
+        true
+    }
+
     fn receive(&mut self, now: Now, id: ConnectionId) -> Received {
         let mut scratch = std::mem::take(&mut self.scratch);
         if scratch.capacity() < READ_BYTES {
@@ -82,7 +95,7 @@ impl EventLoop {
     }
 
     fn receive_into(&mut self, now: Now, id: ConnectionId, scratch: &mut BytesMut) -> Received {
-        let is_wanted = self.hub.memory.is_queued_for();
+        let is_wanted = self.hub.memory.is_waited_in(Line::Requests);
         let Some(connection) = self.connection(id) else {
             return Received::Nothing;
         };
@@ -97,7 +110,7 @@ impl EventLoop {
             Err(_reset) => return Received::End,
         };
         if chunk.is_new {
-            connection.last_active = now.mono;
+            (connection.last_active, connection.last_received) = (now.mono, now.mono);
             self.counters.received(chunk.bytes as u64);
         }
         self.catch_up(now);
@@ -108,10 +121,9 @@ impl EventLoop {
             };
             match connection.next_frame(scratch) {
                 Ok(Some(frame)) => {
-                    let lease = connection.lease.take();
+                    connection.login_lease = None;
                     self.count(&frame);
                     requests::trace(id, &frame);
-                    let frame = self.unshare(id, frame, lease);
                     self.step(now, FrontendInput::Frame(id, frame));
                     // One read can bring thousands of requests, with replies of megabytes.
                     if !scratch.is_empty() && !self.may_go_on(id) {

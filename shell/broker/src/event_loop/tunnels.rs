@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
+use chronik_memory::{Kind, Lease};
 use chronik_model::{Mono, Now};
 use chronik_node::{ConnectionId, FrontendInput, PeerAddress, TunnelId, TunnelOrder};
 use chronik_ports::tls::Port;
@@ -23,7 +24,6 @@ use crate::hub::LoopMessage;
 use crate::links::connection::{Attempt, Connection, Progress, Read};
 use crate::links::login::NodeLogin;
 use crate::links::names::addresses;
-use crate::memory::{Kind, Lease};
 
 /// The token of a tunnel is this plus its number.
 pub(super) const FIRST_TUNNEL: usize = usize::MAX / 4;
@@ -48,6 +48,8 @@ pub(super) struct Tunnels {
     paused: BTreeSet<ConnectionId>,
     scratch: BytesMut,
     next_check: Option<Mono>,
+    /// When stalled connections may be closed again for the sake of the paused ones.
+    next_reclaim: Mono,
 }
 
 #[derive(Debug)]
@@ -135,8 +137,8 @@ impl EventLoop {
     /// end: the receiving side of a tunnel may need that memory next.
     pub(super) fn pauses_for_tunnels(&mut self, id: ConnectionId) -> bool {
         let pauses = self.frontend.forwards(id)
-            && self.connection(id).is_some_and(|it| it.lease.is_none())
-            && !self.has_room_to_forward();
+            && !self.frontend.has_admitted(id)
+            && !self.hub.memory.has_room_to_forward();
         if pauses {
             self.tunnels.paused.insert(id);
         }
@@ -148,21 +150,21 @@ impl EventLoop {
         let tunnels = &mut self.tunnels;
         if tunnels.next_check.take_if(|at| *at <= now.mono).is_some() {
             tunnels.due.append(&mut tunnels.connecting);
+            if tunnels.has_paused_clients() && tunnels.next_reclaim <= now.mono {
+                tunnels.next_reclaim = now.mono + chronik_node::STALL_CHECK;
+                self.hub.memory.reclaim();
+            }
         }
         while let Some(number) = self.tunnels.due.pop_first() {
             self.serve_tunnel(now, number);
             self.hand_over(now);
         }
-        if self.tunnels.has_paused_clients() && self.has_room_to_forward() {
+        if self.tunnels.has_paused_clients() && self.hub.memory.has_room_to_forward() {
             self.unread.extend(std::mem::take(&mut self.tunnels.paused));
         }
         if self.tunnels.has_paused_clients() || !self.tunnels.connecting.is_empty() {
             self.tunnels.next_check.get_or_insert(now.mono + CHECK);
         }
-    }
-
-    fn has_room_to_forward(&self) -> bool {
-        self.hub.memory.has_room_to_forward() && self.room_for_replies().is_some()
     }
 
     fn open_tunnel(&mut self, id: TunnelId, address: PeerAddress) {

@@ -1,13 +1,12 @@
 //! Steps a shard under its lock, and starts the disk operations that it asks for.
 
-use chronik_model::Now;
+use chronik_model::{LogId, Now};
 use chronik_node::{Message, Shard, ShardInput, ShardOutputs, ShardReply};
 use chronik_storage::journal::SealedFrame;
 use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
 
 use super::Hub;
-use crate::memory::ShardBytes;
 
 /// A disk operation that needs no queue.
 #[derive(Debug)]
@@ -120,10 +119,8 @@ impl Hub {
             replies: std::mem::take(replies),
             ..ShardOutputs::default()
         };
-        shard.set_tail_bytes(self.memory.tail_bytes());
         shard.step(now, input, &mut outputs);
-        let immediate = self.submit(index, std::mem::take(&mut outputs.disk));
-        self.memory.note_shard(index, shard_bytes(&shard));
+        let immediate = self.submit(index, std::mem::take(&mut outputs.disk), &outputs.hurried);
         then(&mut shard);
         // Before anybody else steps the shard: older wishes must not take the place of newer ones.
         let wants_commit = self.note_wishes(index, &shard);
@@ -138,7 +135,6 @@ impl Hub {
         if outputs.are_more_than_replies() {
             self.pass_on(outputs);
         }
-        self.memory.settle();
         if wants_commit && !is_of_a_turn {
             self.journal.mark();
         }
@@ -146,9 +142,18 @@ impl Hub {
     }
 
     /// Queues operations, but for those that need no queue.
-    fn submit(&self, index: usize, requests: Vec<DiskRequest>) -> Vec<Immediate> {
+    fn submit(
+        &self,
+        index: usize,
+        requests: Vec<DiskRequest>,
+        hurried: &[LogId],
+    ) -> Vec<Immediate> {
         let mut immediate = Vec::new();
-        let Some(pool) = self.pool.get().filter(|_| !requests.is_empty()) else {
+        let Some(pool) = self
+            .pool
+            .get()
+            .filter(|_| !requests.is_empty() || !hurried.is_empty())
+        else {
             return immediate;
         };
         let mut queued = Vec::with_capacity(requests.len());
@@ -164,9 +169,8 @@ impl Hub {
                 queued.push(request);
             }
         }
-        if !queued.is_empty() {
-            self.cold_reads.begin(&self.memory, index, &queued);
-            pool.submit(index, queued);
+        if !queued.is_empty() || !hurried.is_empty() {
+            pool.submit(index, queued, hurried);
         }
         immediate
     }
@@ -182,22 +186,6 @@ impl Hub {
         let sealed = shard.seal();
         self.note_wishes(index, &shard);
         sealed
-    }
-
-    /// A disk operation of a shard is done.
-    pub(crate) fn disk_done(&self, shard: usize, mut done: DiskDone) {
-        self.cold_reads.end(shard, &mut done);
-        self.step_shard(shard, ShardInput::Disk(done));
-    }
-}
-
-fn shard_bytes(shard: &Shard) -> ShardBytes {
-    let store = shard.store();
-    ShardBytes {
-        open: store.open_bytes() as u64,
-        resident: store.resident_bytes() as u64,
-        unwritten: store.unwritten_bytes(),
-        is_stuck: store.offline().is_some() || store.is_out_of_space(),
     }
 }
 

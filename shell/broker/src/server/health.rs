@@ -5,6 +5,7 @@ use std::sync::mpsc::SyncSender;
 
 use chronik_disk::filesystem::{free_bytes, total_bytes};
 use chronik_http::Service;
+use chronik_memory::Kind;
 use chronik_metrics::{
     ClusterSample, IndexSample, PartitionSample, PartitionStats, QuorumSample, Replicas,
     StoreSample,
@@ -18,7 +19,6 @@ use chronik_storage::compaction::CompactionStats;
 use chronik_storage::meta_properties::MetaProperties;
 
 use crate::hub::Hub;
-use crate::memory::Kind;
 
 /// Partitions of all shards.
 #[derive(Debug)]
@@ -152,7 +152,10 @@ pub(super) fn detect_freezes(hub: &Hub, activity: &SyncSender<()>) -> ! {
     };
     freeze::detect(on_change, || {
         hub.services.all().for_each(Service::on_look);
+        for (stillness, wait) in lock(&hub.memory_waits).iter_mut().zip(hub.memory.waits()) {
+            stillness.look(wait);
+        }
         let _told_already = activity.try_send(());
-        hub.links().inspect(|_| hub.probe_loops()).is_none()
+        hub.links().inspect(|_| hub.probe_loops()).is_none() && !hub.memory.is_wanted()
     })
 }

@@ -15,15 +15,15 @@ const RESERVED: usize = 176;
 const OF_A_LOOP: usize = 2;
 /// The fewest that segments and connections can share.
 const LEAST_SHARED: usize = 16;
-/// Segments that each thread of the disk pool keeps open under a limit of some thousands.
-const USUAL_SEGMENTS: usize = 1_024;
+/// Segments that the disk pool keeps open under a limit of some thousands.
+const USUAL_SEGMENTS: usize = 2_048;
 /// The same where there is plenty. A written segment is synced before it is closed, so each partition should have one open.
-const MOST_SEGMENTS: usize = 16_384;
+const MOST_SEGMENTS: usize = 32_768;
 
 /// The shares of the limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct OpenFiles {
-    /// Segments that each thread of the disk pool keeps open.
+    /// Segments that the disk pool keeps open.
     pub(super) segments: usize,
     /// Connections of each event loop.
     pub(super) connections: usize,
@@ -35,11 +35,7 @@ impl OpenFiles {
     ///
     /// # Errors
     /// The limit is too low to recover and to serve.
-    pub(super) fn claim(
-        journal_files: usize,
-        disk_threads: usize,
-        event_loops: usize,
-    ) -> Result<Self, Failure> {
+    pub(super) fn claim(journal_files: usize, event_loops: usize) -> Result<Self, Failure> {
         let Rlimit { maximum, .. } = getrlimit(Resource::Nofile);
         let raised = Rlimit {
             current: maximum,
@@ -58,19 +54,14 @@ impl OpenFiles {
             );
             return Err(Failure::new(Failure::CONFIG, message));
         }
-        Ok(Self::share(
-            limit - journal_files,
-            disk_threads,
-            event_loops,
-        ))
+        Ok(Self::share(limit - journal_files, event_loops))
     }
 
     /// A quarter of a small limit is for segments, and a sixteenth of a large one; connections have the rest.
-    fn share(limit: usize, disk_threads: usize, event_loops: usize) -> Self {
+    fn share(limit: usize, event_loops: usize) -> Self {
         let free = limit.saturating_sub(RESERVED + OF_A_LOOP * event_loops);
-        let each = free / disk_threads.max(1);
-        let segments = (each / 16).clamp((each / 4).clamp(1, USUAL_SEGMENTS), MOST_SEGMENTS);
-        let connections = free.saturating_sub(segments * disk_threads);
+        let segments = (free / 16).clamp((free / 4).clamp(1, USUAL_SEGMENTS), MOST_SEGMENTS);
+        let connections = free.saturating_sub(segments);
         Self {
             segments,
             connections: (connections / event_loops.max(1)).max(1),
@@ -88,14 +79,14 @@ mod tests {
             let OpenFiles {
                 segments,
                 connections,
-            } = OpenFiles::share(limit, 2, 2);
+            } = OpenFiles::share(limit, 2);
             assert!(segments > 0 && connections > 0);
             assert!(
-                2 * segments + 2 * connections + RESERVED + 4 <= limit,
+                segments + 2 * connections + RESERVED + 4 <= limit,
                 "{limit}"
             );
         }
-        let plenty = OpenFiles::share(usize::MAX, 2, 4);
+        let plenty = OpenFiles::share(usize::MAX, 4);
         assert_eq!(plenty.segments, MOST_SEGMENTS);
     }
 }

@@ -28,13 +28,14 @@ pub(super) fn metrics(
     hub: &Arc<Hub>,
     config: &ServerConfig,
     meta: &MetaProperties,
+    loops: u16,
     seed: u64,
 ) -> Metrics {
     let lags = Arc::new(Lags::new(hub, seed));
     let (clock, listeners) = (hub.clock, &config.listeners);
     let of_loop = |_| Arc::new(LoopCounters::new(listeners.len()));
     let sources = Sources {
-        loops: hub.shard_numbers().map(of_loop).collect(),
+        loops: (0..loops).map(of_loop).collect(),
         listeners: listeners.iter().map(|it| it.name.clone()).collect(),
         journal: Arc::new(JournalCounters::default()),
         partitions: Arc::new(health::Partitions(Arc::clone(hub))),

@@ -41,7 +41,7 @@ fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
     say(&format!(
         "Reading {path}, the data directory of node {node_id}."
     ));
-    OpenFiles::claim(directory.meta.journal_files, 0, 0)?;
+    OpenFiles::claim(directory.meta.journal_files, 0)?;
     // The next start sets space aside again.
     directory.release_spare(&config.data_dir);
     let rescue = directory.plan_rescue()?.map_err(refused)?;

@@ -10,12 +10,14 @@ use std::time::Duration;
 use chronik_disk::file_io::disk_error;
 use chronik_disk::filesystem::FilesystemKind;
 use chronik_disk::journal_files::JournalFiles;
-use chronik_disk::pool::{self, DEFAULT_WORKERS, DiskPool};
+use chronik_disk::pool::{self, DiskPool, PoolSize};
 use chronik_disk::spare::Spare;
+use chronik_memory::Memory;
 use chronik_metrics::LoopCounters;
 use chronik_model::config::{BrokerConfig, Layers};
 use chronik_node::{
-    Endpoint, Frontend, FrontendConfig, FrontendId, Identity, Start, Started, index_bytes, seed,
+    Endpoint, FetchSessions, Frontend, FrontendConfig, FrontendId, Identity, Shard, ShardInput,
+    Start, Started, Threads, seed,
 };
 use chronik_ports::tls::Loaded;
 use chronik_ports::tls::renewal::{self, Renewal};
@@ -39,11 +41,12 @@ use crate::event_loop::{EventLoop, LoopConfig};
 use crate::hub::{Hub, HubEvent, LoopHandle};
 use crate::journal::{Journal, JournalHandle};
 use crate::logging;
-use crate::memory::Memory;
 use crate::remote::Bucket;
 
 /// Requests of one connection that may wait for their replies.
 const MAX_PIPELINED: usize = 256;
+/// Fetch sessions may take one part in so many of `chronik.memory.state.bytes`, and so may the Fetches that wait.
+const SESSIONS_SHARE: usize = 8;
 /// Registration is a few journal writes; a disk that takes longer is broken.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -64,21 +67,18 @@ impl Startup<'_> {
     /// Recovers the directory, puts the machines together and lets them serve. `None` when a stop came first.
     pub(super) fn run(self, mut data: DataDirectory) -> Result<Option<Running>, Failure> {
         let (config, program, clock) = (self.config, self.program, self.clock);
-        let cores = config.limits.cores;
-        let open_files = OpenFiles::claim(own_files(config, &data.meta), DEFAULT_WORKERS, cores)?;
+        let threads = Threads::of(config.limits.cores, config.cluster.is_some());
+        let open_files = OpenFiles::claim(own_files(config, &data.meta), threads.frontends.into())?;
         let identity = identity(config, &data);
-        // In a cluster one core is left to the fetchers and the journal. Each further shard has rounds of its own with every node.
-        let shards = (cores - usize::from(config.cluster.is_some())).max(1);
-        let start = start(config, &data, identity.clone(), shards);
+        let start = start(config, &data, identity.clone(), threads.shards);
         let (started, journal_files, spare) = recover(config, &mut data, start, clock)?;
-        let memory = Memory::new(config.limits.memory_bytes, started.shards.len());
-        let (journal, events) = (JournalHandle::default(), self.events_in);
-        let hub = Arc::new(Hub::new(clock, started.shards, journal, memory, events));
+        let machines = (started.shards, started.memory);
+        let hub = new_hub(clock, config, machines, self.events_in);
         start_tls(&hub, self.stores)?;
         let pool = start_pool(&hub, config, open_files.segments);
         hub.set_pool(pool.map_err(|error| disk_failure(&error))?);
         let seed = seed(data.incarnation);
-        let metrics = ports::metrics(&hub, config, &data.meta, seed);
+        let metrics = ports::metrics(&hub, config, &data.meta, threads.frontends, seed);
         let counters = metrics.sources.loops.clone();
         let journal = Journal::new(
             Arc::clone(&hub),
@@ -96,7 +96,7 @@ impl Startup<'_> {
         process.set_retirement(Retirement::of(config, identity.node_id.0, &self.sockets));
         let all = ports::seat(&hub, config, program, metrics, identity.node_id, seed);
         let (early, late) = all.into_iter().partition(|it| it.is_early);
-        start_monitors(Arc::clone(&hub), &counters, config)?;
+        start_monitors(Arc::clone(&hub), config)?;
         let mut bound = ports::open(&hub, early, &identity)?;
         let has_joined = if config.cluster.is_some() {
             let quorum = (started.quorum, started.messages);
@@ -153,26 +153,22 @@ fn start_remote(
     Ok(())
 }
 
-fn start_monitors(
-    hub: Arc<Hub>,
-    loops: &[Arc<LoopCounters>],
-    config: &ServerConfig,
-) -> Result<(), Failure> {
-    let counter = StateCounter::new(Arc::clone(&hub), loops.to_vec(), config.limits.state_bytes);
+fn start_monitors(hub: Arc<Hub>, config: &ServerConfig) -> Result<(), Failure> {
+    let counter = StateCounter::new(Arc::clone(&hub), config.limits.state_bytes);
     let (looks, activity) = std::sync::mpsc::sync_channel(1);
     spawn("memory", move || counter.run(&activity))?;
     spawn("freeze", move || health::detect_freezes(&hub, &looks)).map(drop)
 }
 
-fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, shards: usize) -> Start {
+fn start(config: &ServerConfig, data: &DataDirectory, identity: Identity, shards: u16) -> Start {
     Start {
         meta: data.meta.clone(),
         identity,
         settings: config.static_broker.clone(),
         incarnation: data.incarnation,
-        shard_count: u16::try_from(shards).unwrap_or(u16::MAX),
+        shard_count: shards,
+        memory_bytes: config.limits.memory_bytes,
         limits: StoreLimits {
-            index_bytes: index_bytes(config.limits.memory_bytes, shards),
             journaled_batch_bytes: journaled_batch_bytes(data.meta.journal_file_bytes),
             ..StoreLimits::default()
         },
@@ -253,20 +249,33 @@ fn journaled_batch_bytes(journal_file_bytes: u64) -> usize {
     usize::try_from(journal_file_bytes / 4).unwrap_or(usize::MAX)
 }
 
+fn new_hub(
+    clock: Clock,
+    config: &ServerConfig,
+    (shards, memory): (Vec<Shard>, Arc<Memory>),
+    events: Sender<HubEvent>,
+) -> Arc<Hub> {
+    let sessions = FetchSessions::new(config.limits.state_bytes / SESSIONS_SHARE);
+    let journal = JournalHandle::default();
+    Arc::new(Hub::new(clock, shards, journal, memory, sessions, events))
+}
+
 fn start_pool(
     hub: &Arc<Hub>,
     config: &ServerConfig,
     open_segments: usize,
 ) -> std::io::Result<DiskPool> {
     let weak = Arc::downgrade(hub);
-    let complete: pool::Complete = Arc::new(move |shard, done| {
-        let Some(hub) = weak.upgrade() else { return };
-        for done in done {
-            hub.disk_done(shard, done);
+    let complete: pool::Complete = Box::new(move |shard, done| {
+        if let Some(hub) = weak.upgrade() {
+            hub.step_shard(shard, ShardInput::Disk(done));
         }
     });
-    let data_dir = config.data_dir.clone();
-    DiskPool::start(DEFAULT_WORKERS, data_dir, complete, open_segments)
+    let size = PoolSize {
+        threads: config.limits.disk_threads,
+        cores: config.limits.cores,
+    };
+    DiskPool::start(size, config.data_dir.clone(), complete, open_segments)
 }
 
 fn identity(config: &ServerConfig, directory: &DataDirectory) -> Identity {
@@ -332,6 +341,8 @@ fn start_loops(
             max_pipelined: MAX_PIPELINED,
             seed: parts.seed,
             loggers: logging::loggers(),
+            memory: Arc::clone(&hub.memory),
+            sessions: Arc::clone(&hub.sessions),
         };
         let config = LoopConfig {
             index,

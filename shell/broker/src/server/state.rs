@@ -6,9 +6,8 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronik_metrics::LoopCounters;
 use chronik_model::usage::{StateKind, StateUsage};
-use chronik_node::UsageCursor;
+use chronik_node::{PRODUCER_RETRY_TIME, UsageCursor};
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
 use chronik_status::{Level, StateReport};
@@ -20,13 +19,17 @@ use crate::hub::Hub;
 const PAUSE_FACTOR: u32 = 100;
 const MIN_PAUSE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
+/// While the state grows by one part in so many of its limit between two counts, the pause is so many times shorter.
+const FAST_GROWTH_SHARE: usize = 256;
+const FAST_PAUSE_DIVISOR: u32 = 10;
+/// Producers near their limit are forgotten after this idle time, then after half of it, and so on, until they fit.
+const FIRST_IDLE_TIME: Duration = Duration::from_secs(12 * 3_600);
 /// A warning that still holds is repeated after this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Counts the state of one node.
 pub(super) struct StateCounter {
     hub: Arc<Hub>,
-    loops: Vec<Arc<LoopCounters>>,
     /// `chronik.memory.state.bytes`.
     limit_bytes: usize,
     /// When the log last told of a kind, and whether clients were refused.
@@ -34,14 +37,9 @@ pub(super) struct StateCounter {
 }
 
 impl StateCounter {
-    pub(super) const fn new(
-        hub: Arc<Hub>,
-        loops: Vec<Arc<LoopCounters>>,
-        limit_bytes: usize,
-    ) -> Self {
+    pub(super) const fn new(hub: Arc<Hub>, limit_bytes: usize) -> Self {
         Self {
             hub,
-            loops,
             limit_bytes,
             warned: BTreeMap::new(),
         }
@@ -49,16 +47,33 @@ impl StateCounter {
 
     /// Counts again whenever `activity` says that the server has worked.
     pub(super) fn run(mut self, activity: &Receiver<()>) {
+        let (mut idle_time, mut last_bytes) = (FIRST_IDLE_TIME, 0);
         loop {
             let began = Instant::now();
-            let usage = self.count();
+            let mut usage = self.count();
             let pause = (began.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);
+            let producers = usage.of(StateKind::Producers);
+            if producers
+                .limit_bytes
+                .is_none_or(|it| producers.bytes < it / 8 * 7)
+            {
+                idle_time = FIRST_IDLE_TIME;
+            } else {
+                self.forget_producers(idle_time);
+                if idle_time > PRODUCER_RETRY_TIME {
+                    idle_time /= 2;
+                    continue;
+                }
+            }
             let (full, reports) = (usage.full(), StateReport::all_of(&usage));
             let shards = (0..self.hub.shard_count()).filter_map(|it| self.hub.shard(it));
             shards.for_each(|mut shard| shard.refuse_more_of(&full));
+            let bytes = usage.total_bytes();
+            let growth = bytes.saturating_sub(std::mem::replace(&mut last_bytes, bytes));
             *lock(&self.hub.state) = usage;
             self.warn(reports);
-            if full.contains(&StateKind::Producers) && self.forget_producers() > 0 {
+            if growth > self.limit_bytes / FAST_GROWTH_SHARE {
+                thread::sleep(pause / FAST_PAUSE_DIVISOR);
                 continue;
             }
             thread::sleep(pause);
@@ -84,38 +99,24 @@ impl StateCounter {
                 let_others_lock(&mut since);
             }
         }
-        for [count, bytes] in self.loops.iter().map(|it| it.sessions()) {
-            usage.of(StateKind::Sessions).add(count, bytes);
-        }
+        hub.sessions.add_usage(usage.of(StateKind::Sessions));
         hub.connections.add_usage(usage.of(StateKind::Connections));
         hub.services.all().for_each(|it| it.add_usage(&mut usage));
         usage.set_limit(self.limit_bytes);
         usage
     }
 
-    /// Takes from the replicas with at least half as many producers as the largest. Returns how many are forgotten.
-    fn forget_producers(&self) -> usize {
-        let mut replicas = Vec::new();
-        for index in 0..self.hub.shard_count() {
-            let found = self
-                .hub
-                .shard(index)
-                .map(|it| it.replicas_with_many_producers());
-            replicas.extend(
-                found
-                    .into_iter()
-                    .flatten()
-                    .map(|(count, partition)| (count, index, partition)),
-            );
+    /// Has all replicas forget the producers that have been idle for this time.
+    fn forget_producers(&self, idle_time: Duration) {
+        let (hub, mut since) = (&self.hub, Instant::now());
+        for index in 0..hub.shard_count() {
+            let next = |after| {
+                (hub.shard(index)?).forget_idle_producers(hub.clock.now(), idle_time, after)
+            };
+            for _replica in std::iter::successors(next(None), |done| next(Some(*done))) {
+                let_others_lock(&mut since);
+            }
         }
-        let most = replicas.iter().map(|(count, ..)| *count).max().unwrap_or(0);
-        replicas.retain(|(count, ..)| *count >= most / 2);
-        let mut since = Instant::now();
-        let forgotten = replicas.into_iter().filter_map(|(_, index, partition)| {
-            let_others_lock(&mut since);
-            Some(self.hub.shard(index)?.forget_longest_idle(partition))
-        });
-        forgotten.sum()
     }
 
     fn warn(&mut self, reports: Vec<StateReport>) {

@@ -1,6 +1,6 @@
 //! What is used of the disk, the journal and the memory.
 
-use chronik_model::usage::{StateKind, Usage};
+use chronik_model::usage::Usage;
 
 use crate::family::{Family, gauge, gauges, partitions};
 use crate::scrape::Scrape;
@@ -92,7 +92,7 @@ pub(super) const SPACE: &[Family] = &[
     ),
     gauge(
         "chronik_memory_accounted_bytes",
-        "Sum of the budget in use, that state, the cache of tiered storage, and the program itself",
+        "Sum of the budget in use, that state, the metadata log, the cache of tiered storage, and the program itself",
         accounted_bytes,
     ),
     gauge(
@@ -125,10 +125,8 @@ fn put_state(scrape: &Scrape, out: &mut Series<'_>, value: fn(&Usage) -> Option<
 
 fn accounted_bytes(scrape: &Scrape) -> u64 {
     let store = &scrape.store;
-    // Schemas are a part of the budget.
-    let state = store.state.iter().filter(|it| it.0 != StateKind::Schemas);
-    let state: usize = state.map(|(_, it)| it.bytes).sum();
+    let state = store.state.total_bytes() as u64 + store.raft.log_bytes;
     let cache = store.remote.as_ref().map_or(0, |it| it.cache_bytes);
     let own = scrape.process.code_bytes + FIXED_BYTES + LOOP_BYTES * scrape.loops.len() as u64;
-    store.memory_used_bytes + state as u64 + cache + own
+    store.memory_used_bytes + state + cache + own
 }

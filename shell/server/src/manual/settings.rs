@@ -107,7 +107,7 @@ fn values(key: &ConfigKey) -> String {
 const SUBJECTS: [(&str, &str); 19] = [
     ("Node and cluster", "broker. chronik.cores chronik.removed. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
     ("Listeners and connections", "advertised. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
-    ("Disk and memory", "chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
+    ("Disk and memory", "chronik.disk. chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
     ("New topics and records", "auto.create. compression. default. delete. log.message. message. num."),
     ("Retention and segments", "log.cleanup. log.index. log.retention. log.roll. log.segment."),
     ("Compaction", "log.cleaner."),
@@ -131,7 +131,7 @@ const SUBJECTS: [(&str, &str); 19] = [
 const OWN_DEFAULTS: [(&str, &str); 7] = [
     ("broker.heartbeat.interval.ms", "`500` in a cluster"),
     ("broker.session.timeout.ms", "`3000` (3 s) in a cluster"),
-    ("chronik.memory.bytes", "`100663296` (96 MiB); under a [memory limit](limits.md#memory) a quarter of that, from 96 MiB to 1 GiB"),
+    ("chronik.memory.bytes", "a sixteenth of the machine's memory, or a quarter of a [memory limit](limits.md#memory), from 96 MiB to 4 GiB"),
     ("listeners", "`PLAINTEXT://localhost:9092`; all interfaces in a container or with an advertised address"),
     ("log.dir", "`./chronik-data`"),
     ("metrics.listener", "`localhost:9990`; all interfaces in a container, or with `listeners` or an advertised address"),

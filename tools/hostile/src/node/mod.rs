@@ -252,7 +252,7 @@ impl Node {
             self.queue.push_back(message);
         }
         self.queue.extend(out.messages);
-        for DiskRequest { token, op } in out.disk {
+        for DiskRequest { token, op, .. } in out.disk {
             let result = self.disk.carry_out(&op);
             self.tell_shard(index, ShardInput::Disk(DiskDone { token, result }));
         }

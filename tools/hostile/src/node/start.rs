@@ -69,6 +69,7 @@ impl Node {
             settings: settings.collect(),
             incarnation: [1; 16],
             shard_count: SHARDS,
+            memory_bytes: 96 << 20,
             limits: StoreLimits {
                 tail_bytes: 128 << 10,
                 write_back_bytes: 16 << 10,
@@ -128,5 +129,7 @@ fn frontend_config() -> FrontendConfig {
         max_pipelined: MAX_PIPELINED,
         seed: 1,
         loggers: Arc::default(),
+        memory: chronik_memory::Memory::unlimited(),
+        sessions: Arc::default(),
     }
 }

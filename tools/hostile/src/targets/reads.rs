@@ -137,6 +137,7 @@ fn selection(segment: &Bytes, from: Offset, offsets: Offsets) -> Selection {
         end_position: u64::try_from(segment.len()).unwrap_or(0),
         offsets,
         max_bytes: MAX_BYTES,
+        at_least_one: true,
     }
 }
 

@@ -142,7 +142,7 @@ impl Life {
             if requests.is_empty() && !self.store.wants_commit() {
                 return self.store.invariants();
             }
-            for DiskRequest { token, op } in requests {
+            for DiskRequest { token, op, .. } in requests {
                 let result = self.disk.carry_out(&op);
                 self.store.disk_done(DiskDone { token, result });
             }

@@ -130,6 +130,10 @@ impl ClusterChecker {
     pub(super) fn stepped(&mut self, step: &ShardStep<'_>) -> Result<(), Violation> {
         let resigns = (self.resignations).stepped(step, self.elections.has_seen_fault)?;
         self.elections.count("resignations", resigns);
+        if self.resignations.is_hanging(step.now, step.broker) {
+            let is_replaced = self.led_by(step.broker).is_empty();
+            self.resignations.hanging_stepped(step, is_replaced)?;
+        }
         let Some(seen) = self.registered.get_mut(&step.broker) else {
             return Ok(());
         };

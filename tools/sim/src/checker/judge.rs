@@ -208,6 +208,12 @@ impl Watch for Judge {
         }
     }
 
+    fn hangs(&mut self, at: Mono, broker: BrokerId, until: Mono) {
+        if let Some(cluster) = &mut self.cluster {
+            cluster.resignations.hangs(at, broker, until);
+        }
+    }
+
     fn answers(&mut self, at: Mono, broker: BrokerId, actor: ActorId) {
         if self.cluster.is_some() {
             self.checker.answers(at, broker, actor);

@@ -1,5 +1,6 @@
 //! A leader that has been out of touch with all other brokers for a session timeout writes nothing more behind the back
-//! of its successor (rule L2). Before the first fault nobody resigns.
+//! of its successor (rule L2). One whose disk hangs sends its clients away soon after it was replaced. Before the first
+//! fault nobody resigns.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,8 @@ use crate::world::ShardStep;
 
 /// `broker.session.timeout.ms`.
 const SESSION_MS: i64 = 3_000;
+/// A broker whose disk hangs has resigned so long after it has lost its last partition.
+const HANGING_MS: i64 = 3_000;
 
 /// Checks that a leader which is out of touch stops writing.
 #[derive(Debug, Default)]
@@ -21,6 +24,8 @@ pub(super) struct Resignations {
     absences: BTreeMap<BrokerId, (Mono, Mono)>,
     /// From which time on a broker must not write in the epochs before this one.
     deposed: BTreeMap<(BrokerId, Place), (Mono, i32)>,
+    /// Until when the disk of each broker hangs, and since when that broker leads nothing in the newest metadata.
+    hangs: BTreeMap<BrokerId, (Mono, Option<Mono>)>,
     /// The shards that have resigned for some partition.
     resigned: BTreeSet<(BrokerId, u16)>,
 }
@@ -36,8 +41,48 @@ impl Resignations {
         }
     }
 
+    pub(super) fn hangs(&mut self, at: Mono, broker: BrokerId, until: Mono) {
+        let known = self.hangs.get(&broker).filter(|(until, _)| at < *until);
+        self.hangs
+            .insert(broker, (until, known.and_then(|it| it.1)));
+    }
+
+    pub(super) fn is_hanging(&self, at: Mono, broker: BrokerId) -> bool {
+        self.hangs
+            .get(&broker)
+            .is_some_and(|(until, _)| at < *until)
+    }
+
+    /// A shard has stepped while its disk hangs. `is_replaced`: its broker leads nothing in the newest metadata.
+    pub(super) fn hanging_stepped(
+        &mut self,
+        step: &ShardStep<'_>,
+        is_replaced: bool,
+    ) -> Result<(), Violation> {
+        let (_, since) = self.hangs.get_mut(&step.broker).expect("it hangs");
+        *since = since.or(Some(step.now)).filter(|_| is_replaced);
+        if since.is_none_or(|since| step.now < since.plus_ms(HANGING_MS)) {
+            return Ok(());
+        }
+        let (shard, store) = (step.machine, step.machine.store());
+        let led = store.slots().filter(|it| shard.leader_epoch(*it).is_some());
+        let mut partitions = led.filter_map(|slot| Some(store.log(slot)?.partition));
+        match partitions.find(|it| !shard.heirs().contains_key(it)) {
+            None => Ok(()),
+            Some(partition) => {
+                let what = format!(
+                    "broker {} has a disk that hangs, and still keeps the clients of {}, which it has not led for 3 s",
+                    step.broker.0,
+                    Place::from(partition)
+                );
+                Err(Violation::new(Rule::Resignation, step.now, what))
+            }
+        }
+    }
+
     /// All faults end early.
     pub(super) fn healed(&mut self, at: Mono) {
+        self.hangs.clear();
         self.absences.clear();
         self.deposed.retain(|_, (from, _)| *from <= at);
     }

@@ -103,7 +103,7 @@ pub enum Rule {
     Leaders,
     /// Without a fault nobody is elected or leaves an ISR.
     NeedlessElection,
-    /// A leader that is out of touch stops writing.
+    /// A leader that is out of touch stops writing, and one whose disk hangs sends its clients away.
     Resignation,
     /// One offset of the metadata log, one state of the cluster.
     Metadata,
@@ -129,6 +129,10 @@ pub enum Rule {
     Coordinator,
     /// When all is healed, everything that waits is answered.
     Stuck,
+    /// Every request is answered: none waits for memory that only another waiting one could give back.
+    Unanswered,
+    /// No broker leads with a wall clock that is days ahead of the others'.
+    WrongClock,
     /// No machine panics, and no assertion of theirs fails.
     Panicked,
     /// One seed, one history.
@@ -137,7 +141,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 63] = [
+    pub const ALL: [Self; 65] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -199,6 +203,8 @@ impl Rule {
         Self::Unexercised,
         Self::Coordinator,
         Self::Stuck,
+        Self::Unanswered,
+        Self::WrongClock,
         Self::Panicked,
         Self::Diverged,
     ];
@@ -498,6 +504,14 @@ impl Rule {
                 "stuck",
                 "Some time after the last fault every broker serves and every client's request is \
                  answered.",
+            ),
+            Self::Unanswered => (
+                "unanswered",
+                "No Fetch waits for memory that only other waiting Fetches could give back.",
+            ),
+            Self::WrongClock => (
+                "wrong clock",
+                "No broker leads with a wall clock that is days ahead of the others'.",
             ),
             Self::Panicked => (
                 "panic",

@@ -60,10 +60,8 @@ pub(super) fn play(launch: &Launch, trace: bool, quiet: bool) -> (Report, Chroni
 pub(super) fn print(launch: &Launch, report: &Report, chronicle: &Chronicle) {
     let setup = &launch.script.setup;
     println!(
-        "{} brokers, {} shards, {} frontends, segments of {} bytes, {} faults; trace hash {:016x}.\n",
+        "{} brokers, segments of {} bytes, {} faults; trace hash {:016x}.\n",
         setup.brokers,
-        setup.shards,
-        setup.frontends,
         setup.segment_bytes,
         launch.script.plan.faults.len(),
         report.hash

@@ -3,7 +3,8 @@
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use chronik_node::{ConnectionId, FrameError, FrameLimits, FrameReader};
+use chronik_model::Mono;
+use chronik_node::{ConnectionId, FrameError, FrameLimits, FrameReader, Pieces, SocketState};
 
 use crate::network::{Piece, WireId};
 
@@ -17,6 +18,9 @@ pub(super) struct Door {
     inbox: VecDeque<Piece>,
     /// What was read and gives frames.
     scratch: BytesMut,
+    last_received: Mono,
+    /// Replies with records that are on their way, each with when it was sent. They hold their memory until they arrive.
+    pub(super) unsent: VecDeque<(Mono, Pieces)>,
 }
 
 /// What a read of a connection gives.
@@ -76,6 +80,8 @@ impl Doors {
             reader: FrameReader::new(self.limits),
             inbox: VecDeque::new(),
             scratch: BytesMut::new(),
+            last_received: Mono(0),
+            unsent: VecDeque::new(),
         });
         (u16::try_from(frontend).unwrap_or(u16::MAX), id)
     }
@@ -93,6 +99,23 @@ impl Doors {
         let table = self.tables.get_mut(usize::from(frontend))?;
         let place = table.doors.get_mut(id.index as usize)?;
         place.as_mut().filter(|door| door.id == id)
+    }
+
+    /// The sockets of a frontend.
+    pub(super) fn sockets(&self, frontend: u16) -> impl Iterator<Item = SocketState> {
+        let doors = self.tables[usize::from(frontend)].doors.iter().flatten();
+        doors.map(|door| SocketState {
+            id: door.id,
+            last_received: door.last_received,
+            missing_bytes: door.reader.wanted(),
+            blocked_since: door.unsent.front().map(|(since, _)| *since),
+            unsent_bytes: door.unsent.iter().map(|(_, pieces)| pieces.len()).sum(),
+        })
+    }
+
+    pub(super) fn has_unsent(&self) -> bool {
+        let doors = self.tables.iter().flat_map(|table| &table.doors);
+        doors.flatten().any(|door| !door.unsent.is_empty())
     }
 
     /// Every connection that stands.
@@ -113,11 +136,16 @@ impl Door {
         self.reader.next(&mut self.scratch)
     }
 
+    /// Whether a read would bring anything, and then the size of the request of which a part has come.
+    pub(super) fn readable(&self) -> Option<usize> {
+        (!self.inbox.is_empty()).then(|| self.reader.frame_bytes())
+    }
+
     /// Reads once.
-    pub(super) fn read(&mut self) -> Read {
+    pub(super) fn read(&mut self, now: Mono) -> Read {
         match self.inbox.pop_front() {
             Some(Piece::Bytes(bytes)) => {
-                self.scratch = bytes.into();
+                (self.scratch, self.last_received) = (bytes.into(), now);
                 Read::Some
             }
             Some(Piece::End) => Read::End,

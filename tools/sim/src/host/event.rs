@@ -33,6 +33,8 @@ pub enum HostEvent {
     EndTurn(u16),
     /// An event loop looks again at a connection that had to wait.
     Read(u16, ConnectionId),
+    /// The oldest reply of a connection that still holds its memory has left.
+    Sent(u16, ConnectionId),
     /// An event loop does the next thing that its frontend wants of a tunnel.
     Tunnel(u16),
     /// An operation of a log is carried out.
@@ -69,6 +71,7 @@ impl HostEvent {
                 | Self::Frontend(_)
                 | Self::EndTurn(_)
                 | Self::Read(..)
+                | Self::Sent(..)
                 | Self::Tunnel(_)
                 | Self::Tick(Machine::Shard(_) | Machine::Frontend(_))
         )
@@ -82,6 +85,7 @@ impl HostEvent {
             Self::Quorum(line) => 3 << 32 | line as u64,
             Self::EndTurn(frontend) => 4 << 32 | frontend as u64,
             Self::Read(frontend, id) => 5 << 32 | (id.index as u64) << 16 | frontend as u64,
+            Self::Sent(frontend, id) => 35 << 32 | (id.index as u64) << 16 | frontend as u64,
             Self::Disk(shard, log) => 6 << 32 | log.0 << 16 | shard as u64,
             Self::CommitBegin => 7 << 32,
             Self::CommitEnd(_) => 8 << 32,

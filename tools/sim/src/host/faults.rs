@@ -22,13 +22,11 @@ impl Host {
     /// A fault begins. False where there is nothing that it could hit.
     pub(crate) fn afflict(&mut self, stage: &mut Stage, fault: Fault, number: u32) -> bool {
         let mut rng = Rng::new(fault.seed);
-        let until = Mono(stage.now.0 + fault.lasts_ns);
+        let (lasts_ns, until) = (fault.lasts_ns, Mono(stage.now.0 + fault.lasts_ns));
         match fault.kind {
-            FaultKind::Crash if self.is_up() => self.die(stage, false, fault.lasts_ns, &mut rng),
+            FaultKind::Crash if self.is_up() => self.die(stage, false, lasts_ns, &mut rng),
             FaultKind::Crash => return false,
-            FaultKind::Power | FaultKind::Blackout => {
-                self.die(stage, true, fault.lasts_ns, &mut rng)
-            }
+            FaultKind::Power | FaultKind::Blackout => self.die(stage, true, lasts_ns, &mut rng),
             FaultKind::Torn => self.lie_in_wait(fault, &mut rng),
             FaultKind::Fsync => self.fail_once(Action::Sync, &mut rng),
             FaultKind::Journal => self.fail_journal(&mut rng),
@@ -60,7 +58,11 @@ impl Host {
                 stage.watch.out_of_touch(stage.now, self.id, until);
             }
             FaultKind::Stall if self.is_up() => self.stalled_until = until,
-            FaultKind::Hang if self.is_up() => self.hangs_until = until,
+            FaultKind::Hang if self.is_up() => {
+                self.hangs_until = until;
+                stage.watch.hangs(stage.now, self.id, until);
+            }
+            FaultKind::WrongClock => return self.set_clock_wrong(stage, &fault, &mut rng),
             FaultKind::Hang | FaultKind::Pause | FaultKind::Stall => return false,
             FaultKind::Cut => {
                 if stage.network.cut(self.id, until, &mut rng) {
@@ -70,14 +72,14 @@ impl Host {
             FaultKind::Clock => self.leap_clock(&mut rng),
             FaultKind::Restart => return self.stop(stage),
             FaultKind::Wipe => {
-                self.die(stage, true, fault.lasts_ns, &mut rng);
+                self.die(stage, true, lasts_ns, &mut rng);
                 self.replace_disk(stage);
             }
             FaultKind::Rollback => {
                 let Some(backup) = self.backup.take() else {
                     return false;
                 };
-                self.die(stage, true, rng.below(fault.lasts_ns.max(1)), &mut rng);
+                self.die(stage, true, rng.below(lasts_ns.max(1)), &mut rng);
                 self.disk = backup;
                 stage.lost(self.id, Loss::Disk);
             }
@@ -96,6 +98,21 @@ impl Host {
         let most = u64::try_from(2 * HOUR_MS).unwrap_or(0);
         let leap = i64::try_from(rng.below(most)).unwrap_or(0) - HOUR_MS;
         self.clocks.leap(leap);
+    }
+
+    /// A cluster outvotes one wrong clock, once its level lets nodes compare them.
+    fn set_clock_wrong(&mut self, stage: &mut Stage, fault: &Fault, rng: &mut Rng) -> bool {
+        let is_compared = self.setup.initial_level >= chronik_model::Level::THREE;
+        if !is_compared || std::mem::replace(&mut stage.has_wrong_clock, true) {
+            return false;
+        }
+        if rng.below(2) == 0 {
+            self.die(stage, false, fault.lasts_ns, rng);
+        }
+        let days = if rng.below(4) == 0 { -30 } else { 30 };
+        self.clock_error_ms = days * 24 * HOUR_MS;
+        self.clocks.leap(self.clock_error_ms);
+        true
     }
 
     /// The broker gets an empty disk.
@@ -149,6 +166,7 @@ impl Host {
             | FaultKind::Cut
             | FaultKind::Stall
             | FaultKind::Hang
+            | FaultKind::WrongClock
             | FaultKind::Blackout
             | FaultKind::Rollback
             | FaultKind::SlowDisk
@@ -170,6 +188,7 @@ impl Host {
         self.paused_until = Mono(0);
         self.stalled_until = Mono(0);
         self.hangs_until = Mono(0);
+        self.clocks.leap(-std::mem::take(&mut self.clock_error_ms));
         stage.network.unclog(self.id);
         if self.is_offline() {
             self.replace(stage);

@@ -1,18 +1,18 @@
 //! Where a broker's machines meet connections and the disk.
 
 use chronik_model::LogId;
-use chronik_node::{Client, ConnectionId, DirectoryInput, FrontendInput, Pieces};
+use chronik_node::{Client, ConnectionId, DirectoryInput, Frontend, FrontendInput, Pieces};
 use chronik_sim_disk::SimDisk;
 use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::request::{DiskDone, DiskOp};
 
-use super::HostEvent;
 use super::doors::Read;
 use super::journal::Begun;
 use super::mail::Class;
 use super::node::{From, Moment, Node};
 use super::pool;
 use super::process::Ending;
+use super::{HostEvent, Machine};
 use crate::actor::Listener;
 use crate::network::{Caller, Piece, Socket, WireId};
 use crate::world::{Note, Stage, Trace};
@@ -80,10 +80,17 @@ impl Node {
                 }
             }
             let machine = self.frontends.get_mut(usize::from(frontend));
-            if self.ending >= Ending::Draining || !machine.is_some_and(|it| it.accepts(id)) {
-                return;
+            let is_read = |it: &mut Frontend| {
+                let has_memory =
+                    |it: &mut Frontend, bytes| it.has_memory_for(moment.now, id, bytes);
+                it.accepts(id) && door.readable().is_some_and(|bytes| has_memory(it, bytes))
+            };
+            if self.ending >= Ending::Draining || !machine.is_some_and(is_read) {
+                let machine = self.frontends.get(usize::from(frontend));
+                let deadline = machine.and_then(Frontend::deadline);
+                return self.arm(stage, moment, Machine::Frontend(frontend), deadline);
             }
-            match door.read() {
+            match door.read(moment.now.mono) {
                 Read::Some => {}
                 Read::Nothing => return,
                 Read::End => return self.hang_up(stage, moment, frontend, id),
@@ -104,14 +111,25 @@ impl Node {
     }
 
     /// Writes a reply.
-    pub(super) fn send(&mut self, stage: &mut Stage, to: (u16, ConnectionId), pieces: Pieces) {
+    pub(super) fn send(
+        &mut self,
+        stage: &mut Stage,
+        moment: &Moment,
+        to: (u16, ConnectionId),
+        pieces: Pieces,
+    ) {
         let (frontend, id) = to;
         let Some(door) = self.doors.get(frontend, id) else {
             return;
         };
         let wire = door.wire;
         // The simulated disk reads: it never pins a file.
-        let bytes = pieces.joined().unwrap_or_default();
+        let bytes = pieces.clone().joined().unwrap_or_default();
+        if matches!(&pieces, Pieces::Many(all) if all.len() > 1) {
+            door.unsent.push_back((moment.now.mono, pieces));
+            let at = self.delays.network(stage.now);
+            moment.at(stage, at, HostEvent::Sent(frontend, id));
+        }
         stage.trace.bytes(&bytes);
         stage.counters.add("bytes-sent", bytes.len() as u64);
         if let Some(Caller::Actor(actor, link)) = stage.network.caller(wire) {

@@ -2,7 +2,7 @@
 
 use chronik_model::rng::Rng;
 use chronik_model::{Level, Mono, TopicPartition};
-use chronik_node::{Shard, Started};
+use chronik_node::{Shard, Started, Threads};
 use chronik_sim_disk::Crash;
 use chronik_storage::recovery::RecoveryReport;
 
@@ -12,6 +12,7 @@ use super::start;
 use super::{Ambush, Damaged, Host, HostEvent, Machine, State, Wanted};
 use crate::checker::{Excuse, Rule, Violation};
 use crate::history::Happening;
+use crate::run::Hardware;
 use crate::world::{Event, Loss, Note, Stage};
 
 /// A broker that can not be started for what its disk does is tried again after this time.
@@ -47,8 +48,16 @@ impl Host {
             stage.happened(Happening::Forgotten);
             stage.lost(self.id, Loss::Cache);
         }
+        let drawn = || Hardware::draw(&mut self.schedule_rng, self.setup.brokers > 1);
+        self.hardware = self.setup.hardware.unwrap_or_else(drawn);
+        let Threads { frontends, shards } = self.hardware.threads;
+        let line = format!(
+            "has {shards} shards, {frontends} frontends and a budget of {} bytes",
+            self.hardware.memory_bytes
+        );
+        stage.note(Note::Says(self.id, line.into()));
         let (disk, chance) = (&mut self.disk, &mut self.product_rng);
-        let started = start::start(disk, &self.setup, self.id, now, chance);
+        let started = start::start(disk, (&self.setup, self.hardware), self.id, now, chance);
         if let Some(ambush) = crash {
             if self.disk.is_crashed() {
                 return self.die_recovering(stage, ambush);
@@ -137,7 +146,7 @@ impl Host {
             stage.happened(Happening::Offline(log.partition.into(), log.log_end.0));
         }
         let delays = self.delays();
-        let (mut node, wanted) = Node::new(started, &self.setup, delays);
+        let (mut node, wanted) = Node::new(started, &self.setup, self.hardware, delays);
         node.marks.durable = level;
         node.remote = self.new_remote();
         if let Some(bucket) = &mut stage.bucket {
@@ -189,6 +198,7 @@ impl Host {
             stage.note(Note::Serves(self.id, self.life));
             stage.happened(Happening::Serves { life: self.life });
         }
+        node.carry_memory_news(stage, moment);
         if node.halted {
             return self.replace(stage);
         }
@@ -282,6 +292,7 @@ impl Host {
         self.paused_until = Mono(0);
         self.stalled_until = Mono(0);
         self.hangs_until = Mono(0);
+        stage.watch.hangs(stage.now, self.id, stage.now);
         self.ambush = self
             .ambush
             .filter(|ambush| ambush.wanted == Wanted::Recovery);

@@ -92,7 +92,8 @@ impl Node {
         }
         follow(stage, moment, "peers", &input);
         let mut out = Vec::new();
-        self.peers.step(moment.now, input, &mut out);
+        self.peers
+            .step(moment.clocks.read(stage.now), input, &mut out);
         for output in out {
             match output {
                 PeersOutput::Connect(id, address) => connect(self, stage, moment, (id, &address)),
@@ -113,6 +114,7 @@ impl Node {
                     stage.note(Note::Says(moment.broker, line.into()));
                     self.hang_up_link(stage, moment, id);
                 }
+                PeersOutput::Time(time) => self.time = Some(time),
                 PeersOutput::Message(message) => {
                     self.deliver(stage, moment, From::Peers, vec![message]);
                 }

@@ -140,6 +140,11 @@ impl Delays {
         Mono(now.0 + 1 + self.rng.below(most))
     }
 
+    /// When a socket has taken a reply that is sent now.
+    pub(super) fn network(&mut self, now: Mono) -> Mono {
+        Mono(now.0 + 1 + self.rng.below(self.pace.network_ns + self.pace.jitter_ns))
+    }
+
     /// When a write of the journal that begins now is done.
     pub(super) fn journal(&mut self, now: Mono) -> Mono {
         /// The slowest disks are far away: no write is quicker than the way there.

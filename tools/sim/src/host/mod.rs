@@ -14,6 +14,7 @@ mod links;
 mod listeners;
 mod logs;
 mod mail;
+mod memory;
 mod node;
 mod pool;
 mod process;
@@ -47,7 +48,7 @@ use crate::clock::Clocks;
 use crate::network::{Piece, Port, Socket, Times, WireId};
 use crate::plan::Fault;
 use crate::random::{Purpose, Seed};
-use crate::run::Setup;
+use crate::run::{Hardware, Setup};
 use crate::world::Stage;
 use mail::Delays;
 use node::{Moment, Node};
@@ -82,6 +83,10 @@ pub struct Host {
     stalled_until: Mono,
     /// No write of its journal returns before this time.
     hangs_until: Mono,
+    /// What [`FaultKind::WrongClock`](crate::plan::FaultKind::WrongClock) has added to its wall clock.
+    clock_error_ms: i64,
+    /// Of the last start.
+    hardware: Hardware,
     sickness: Sickness,
     /// An older copy of the disk, for a rollback.
     backup: Option<SimDisk>,
@@ -142,6 +147,8 @@ impl Host {
             paused_until: Mono(0),
             stalled_until: Mono(0),
             hangs_until: Mono(0),
+            clock_error_ms: 0,
+            hardware: Hardware::roomy(1, 1),
             sickness: Sickness::default(),
             backup: None,
             rotten: Vec::new(),
@@ -195,11 +202,15 @@ impl Host {
     }
 
     fn moment(&self, stage: &Stage) -> Moment {
+        let mut now = self.clocks.read(stage.now);
+        if let State::Up(node) = &self.state {
+            now = node.time.map_or(now, |time| time.correct(now));
+        }
         Moment {
             broker: self.id,
             life: self.life,
             clocks: self.clocks,
-            now: self.clocks.read(stage.now),
+            now,
         }
     }
 
@@ -234,6 +245,7 @@ impl Host {
                     }
                     (Piece::Open | Piece::Bytes(_) | Piece::End, None) => refuse(stage, wire),
                 }
+                node.carry_memory_news(stage, &moment);
             }
         }
     }
@@ -310,13 +322,15 @@ impl Host {
             HostEvent::EndTurn(frontend) => node.end_turn(stage, &moment, frontend),
             HostEvent::Tunnel(frontend) => node.serve_tunnel(stage, &moment, frontend),
             HostEvent::Read(frontend, id) => node.read(stage, &moment, frontend, id),
+            HostEvent::Sent(frontend, id) => node.sent(stage, &moment, (frontend, id)),
+            HostEvent::Disk(..) | HostEvent::CommitEnd(_) if self.hangs_until > stage.now => {
+                // It looks again, as all faults may end before.
+                moment.at(stage, self.hangs_until.min(stage.now.plus_ms(500)), event);
+            }
             HostEvent::Disk(shard, log) => {
                 node.disk_operation(stage, &moment, &mut self.disk, (shard, log));
             }
             HostEvent::CommitBegin => node.commit_begin(stage, &moment),
-            HostEvent::CommitEnd(_) if self.hangs_until > stage.now => {
-                moment.at(stage, self.hangs_until, event)
-            }
             HostEvent::CommitEnd(number) => node.commit_end(stage, &moment, &mut self.disk, number),
             HostEvent::Tick(machine) => node.tick(stage, &moment, machine),
             HostEvent::Directory(line) => {

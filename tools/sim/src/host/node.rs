@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use chronik_model::{Mono, Now};
+use chronik_memory::Memory;
+use chronik_model::{ClusterTime, Mono, Now};
 use chronik_node::{
-    ClusterView, Directory, DirectoryInput, DirectoryWrite, FrameLimits, Frontend, FrontendConfig,
-    FrontendId, FrontendInput, Identity, Message, Peers, PeersInput, Quorum, QuorumInput, Remote,
-    RemoteInput, Shard, ShardInput, ShardRequest, Started,
+    ClusterView, Directory, DirectoryInput, DirectoryWrite, FetchSessions, FrameLimits, Frontend,
+    FrontendConfig, FrontendId, FrontendInput, Identity, Message, Peers, PeersInput, Quorum,
+    QuorumInput, Remote, RemoteInput, Shard, ShardInput, ShardRequest, Started,
 };
 
 use super::doors::Doors;
@@ -14,6 +15,7 @@ use super::journal::Journal;
 use super::levels::Marks;
 use super::links::Links;
 use super::mail::{Class, Delays, Mail};
+use super::memory::{MemoryNews, Standstill};
 use super::pool::Pool;
 use super::process::Ending;
 use super::tunnels::Tunnels;
@@ -21,7 +23,7 @@ use super::volume::Volume;
 use super::{HostEvent, Machine};
 use crate::actor::BrokerId;
 use crate::clock::Clocks;
-use crate::run::Setup;
+use crate::run::{Hardware, Setup};
 use crate::world::{Event, Stage};
 
 /// Who sends messages, as a place among the senders to one machine.
@@ -72,6 +74,11 @@ pub(super) struct Node {
     pub(super) tunnels: Tunnels,
     pub(super) shards: Vec<Shard>,
     pub(super) frontends: Vec<Frontend>,
+    pub(super) memory: Arc<Memory>,
+    pub(super) memory_news: MemoryNews,
+    pub(super) standstill: Option<Standstill>,
+    /// What [`Peers`] has last said of the cluster's time.
+    pub(super) time: Option<ClusterTime>,
     pub(super) journal: Journal,
     pub(super) pool: Pool,
     pub(super) volume: Option<Volume>,
@@ -102,13 +109,20 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn new(mut started: Started, setup: &Setup, delays: Delays) -> (Self, Vec<Message>) {
+    pub(super) fn new(
+        mut started: Started,
+        setup: &Setup,
+        hardware: Hardware,
+        delays: Delays,
+    ) -> (Self, Vec<Message>) {
         if let Some(transactions) = setup.transactions {
             for shard in &mut started.shards {
                 shard.start_epochs_at(transactions.first_epoch);
             }
         }
-        let (shards, frontends) = (setup.shards, setup.frontends);
+        let (shards, frontends) = (hardware.threads.shards, hardware.threads.frontends);
+        let memory_news = MemoryNews::default();
+        started.memory.set_host(Box::new(memory_news.clone()));
         let limits = FrameLimits {
             max_frame_bytes: setup.max_frame_bytes,
         };
@@ -126,6 +140,10 @@ impl Node {
             tunnels: Tunnels::default(),
             shards: started.shards,
             frontends: Vec::new(),
+            memory: started.memory,
+            memory_news,
+            standstill: None,
+            time: None,
             journal: Journal::new(started.ring),
             pool: Pool::default(),
             volume: setup.pace.has_volume.then(Volume::default),
@@ -161,6 +179,7 @@ impl Node {
             panic!("registration publishes a view");
         };
         let identity = Arc::new(identity);
+        let sessions = Arc::new(FetchSessions::default());
         let frontend = |id| {
             let config = FrontendConfig {
                 id: FrontendId(id),
@@ -170,6 +189,8 @@ impl Node {
                 // Registration has moved it.
                 seed: view.image.offset().0.unsigned_abs(),
                 loggers: Arc::default(),
+                memory: Arc::clone(&self.memory),
+                sessions: Arc::clone(&sessions),
             };
             Frontend::new(config, Arc::clone(&view))
         };

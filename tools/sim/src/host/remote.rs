@@ -20,7 +20,7 @@ impl Host {
     pub(super) fn new_remote(&mut self) -> Option<Remote> {
         let tiering = self.setup.tiering.as_ref()?;
         Some(Remote::new(RemoteConfig {
-            shard_count: self.setup.shards,
+            shard_count: self.hardware.threads.shards,
             seed: self.product_rng.next_u64(),
             cluster_id: self.cluster_id(),
             upload_bytes: tiering.reads.memory_bytes,

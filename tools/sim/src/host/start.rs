@@ -14,6 +14,7 @@ use chronik_storage::store::StoreLimits;
 
 use crate::actor::{BrokerId, Listener};
 use crate::network::Port;
+use crate::run::Hardware;
 use crate::run::Setup;
 
 /// By site.
@@ -29,12 +30,12 @@ const MAX_META_BYTES: usize = 64 << 10;
 /// Why the server would end right away.
 pub(super) fn start(
     disk: &mut dyn Disk,
-    setup: &Setup,
+    (setup, hardware): (&Setup, Hardware),
     broker: BrokerId,
     now: Now,
     chance: &mut Rng,
 ) -> Result<(Started, Level), String> {
-    let start = prepare(disk, setup, broker, chance)?;
+    let start = prepare(disk, (setup, hardware), broker, chance)?;
     let level = start.meta.level;
     let started = start.run(disk, now).map_err(|error| error.to_string())?;
     Ok((started, level))
@@ -46,7 +47,7 @@ pub(super) fn start(
 /// The directory can not be read or made, or lacks a file of its journal.
 pub(super) fn prepare(
     disk: &mut dyn Disk,
-    setup: &Setup,
+    (setup, hardware): (&Setup, Hardware),
     broker: BrokerId,
     chance: &mut Rng,
 ) -> Result<Start, String> {
@@ -61,7 +62,8 @@ pub(super) fn prepare(
         identity: identity(broker, setup),
         settings: setup.settings.iter().cloned().collect(),
         incarnation: chance.bytes16(),
-        shard_count: setup.shards,
+        shard_count: hardware.threads.shards,
+        memory_bytes: hardware.memory_bytes,
         limits: StoreLimits {
             tail_bytes: setup.tail_bytes,
             write_back_bytes: setup.write_back_bytes,

@@ -13,7 +13,12 @@ use super::mail::Class;
 use super::node::{From, Moment, Node};
 use super::{HostEvent, Machine, StatusQuestion};
 use crate::actor::BrokerId;
+use crate::checker::{Rule, Violation};
+use crate::clock::WALL_START_MS;
 use crate::world::{Note, QuorumStep, ShardStep, Stage};
+
+/// More than leaps and drift add up to, and less than the default retention.
+const FAR_AHEAD_MS: i64 = 5 * 86_400_000;
 
 impl Node {
     pub(super) fn step_quorum(&mut self, stage: &mut Stage, moment: &Moment, input: QuorumInput) {
@@ -146,6 +151,21 @@ impl Node {
             machine,
             now: stage.now,
         });
+        let is_far_ahead = moment.now.wall_ms - WALL_START_MS
+            > stage.now.0.cast_signed() / 1_000_000 + FAR_AHEAD_MS;
+        if is_far_ahead
+            && stage.has_wrong_clock
+            && machine
+                .store()
+                .slots()
+                .any(|it| machine.leader_epoch(it).is_some())
+        {
+            let what = format!(
+                "broker {} leads with a clock that is days ahead",
+                moment.broker.0
+            );
+            stage.judge(Err(Violation::new(Rule::WrongClock, stage.now, what)));
+        }
         let deadline = machine.deadline();
         let wants_commit = machine.wants_commit();
         self.shard_outputs(stage, moment, shard, out);
@@ -227,7 +247,7 @@ impl Node {
         inputs: &mut VecDeque<FrontendInput>,
     ) {
         match output {
-            FrontendOutput::Send(id, pieces) => self.send(stage, (frontend, id), pieces),
+            FrontendOutput::Send(id, pieces) => self.send(stage, moment, (frontend, id), pieces),
             FrontendOutput::Close(id, reason) => {
                 stage.note(Note::Closes(moment.broker, id, reason));
                 inputs.extend(self.close(stage, frontend, id));

@@ -48,6 +48,12 @@ impl Network {
         }
     }
 
+    /// Whether the bytes that a broker sends stand still.
+    pub(crate) fn is_clogged_down(&self, broker: BrokerId, now: Mono) -> bool {
+        let ways = self.clogged.get(usize::from(broker.0));
+        ways.is_some_and(|[_, down]| now < *down)
+    }
+
     /// Bytes stand still until a time between a broker and one or all others, in one direction or both. Returns
     /// whether it is all.
     pub(crate) fn cut(&mut self, broker: BrokerId, until: Mono, rng: &mut Rng) -> bool {

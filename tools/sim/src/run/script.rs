@@ -206,8 +206,10 @@ fn is_in(rng: &mut Rng, kind: FaultKind, brokers: u16) -> bool {
         FaultKind::Wipe => 3,
         // Few seeds of a cluster seal a segment early, and few damaged ones are read while their broker leads.
         FaultKind::Rot if brokers > 1 => 60,
-        FaultKind::Rot | FaultKind::Hang => 15,
-        FaultKind::Checkpoint | FaultKind::Misdirect => 25,
+        FaultKind::Rot => 15,
+        FaultKind::Checkpoint | FaultKind::Misdirect | FaultKind::Hang | FaultKind::WrongClock => {
+            25
+        }
         FaultKind::Torn
         | FaultKind::Fsync
         | FaultKind::Journal

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use chronik_model::rng::Rng;
 use chronik_model::{Level, Mono};
-use chronik_node::SnapshotPolicy;
+use chronik_node::{SnapshotPolicy, Threads};
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 
 use super::{QueueSetup, TierSetup};
@@ -21,10 +21,8 @@ pub struct Setup {
     pub site: u8,
     /// The number in the cluster id.
     pub cluster: u8,
-    /// Shards of each.
-    pub shards: u16,
-    /// Frontends of each.
-    pub frontends: u16,
+    /// The machine of each; `None` to draw one for each start of a broker.
+    pub hardware: Option<Hardware>,
     /// Requests of one connection that may wait for their replies.
     pub max_pipelined: usize,
     /// Files of the journal ring.
@@ -77,6 +75,37 @@ pub struct Setup {
     pub joining: Option<Joining>,
 }
 
+/// What the machine of a broker allows it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Hardware {
+    /// Its frontends and shards.
+    pub threads: Threads,
+    /// Its memory budget.
+    pub memory_bytes: u64,
+}
+
+impl Hardware {
+    /// The smallest default of `chronik.memory.bytes`, which simulated clients do not fill.
+    const ROOMY_BYTES: u64 = 96 << 20;
+
+    /// So many shards and frontends, with memory to spare.
+    #[must_use]
+    pub const fn roomy(shards: u16, frontends: u16) -> Self {
+        Self {
+            threads: Threads { frontends, shards },
+            memory_bytes: Self::ROOMY_BYTES,
+        }
+    }
+
+    /// The small budgets are to the batches of simulated clients what a real budget is to real ones, or less.
+    pub(crate) fn draw(rng: &mut Rng, is_in_cluster: bool) -> Self {
+        Self {
+            threads: Threads::of(pick(rng, &[1, 2, 3, 8, 32]), is_in_cluster),
+            memory_bytes: pick(rng, &[32 << 10, 128 << 10, 1 << 20, Self::ROOMY_BYTES]),
+        }
+    }
+}
+
 /// How a broker finds a cluster whose members come and go. Two such brokers share a rack.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Joining {
@@ -126,8 +155,7 @@ impl Setup {
             brokers: 1,
             site: 0,
             cluster: 0,
-            shards: pick(&mut rng, &[2, 2, 3]),
-            frontends: pick(&mut rng, &[1, 2, 2, 3]),
+            hardware: None,
             max_pipelined: pick(&mut rng, &[1, 2, 5, 16, 256]),
             journal_files: pick(&mut rng, &[3, 4, 4, 6, 8]),
             journal_file_bytes: file_kib << 10,
@@ -166,7 +194,6 @@ impl Setup {
         // Brokers send each other many small messages, and every piece is an event.
         self.pace.cut_percent /= 6;
         self.journal_file_bytes = self.journal_file_bytes.min(128 << 10);
-        self.shards = pick(&mut rng, &[1, 2, 2]);
         self.ends_dark = rng.below(3) == 0;
         self.recovers_alone = rng.below(3) == 0;
         let replicas = u32::from(brokers.min(MOST_REPLICAS));

@@ -170,7 +170,7 @@ fn setup(seed: Seed, day_ms: u64) -> Setup {
     setup.tail_bytes = 64 << 10;
     setup.write_back_bytes = 8 << 10;
     // Each further shard has fetchers of its own, which cost time while they are idle.
-    (setup.shards, setup.frontends) = (1, 1);
+    setup.hardware = Some(crate::run::Hardware::roomy(1, 1));
     let settings = [
         ("min.insync.replicas", 2),
         ("offsets.topic.replication.factor", 3),

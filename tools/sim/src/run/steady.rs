@@ -128,8 +128,10 @@ pub(super) fn setup(seed: Seed, brokers: u16, replicas: u16) -> Setup {
     let mut rng = seed.stream(Purpose::Sickness, 0);
     let mut setup = Setup {
         brokers,
-        shards: pick(&mut rng, &[1, 2]),
-        frontends: pick(&mut rng, &[1, 2]),
+        hardware: Some(crate::run::Hardware::roomy(
+            pick(&mut rng, &[1, 2, 4]),
+            pick(&mut rng, &[1, 2]),
+        )),
         max_pipelined: 256,
         journal_files: 4,
         journal_file_bytes: 1 << 20,

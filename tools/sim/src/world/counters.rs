@@ -113,6 +113,7 @@ const fn fault_name(kind: FaultKind) -> &'static str {
         FaultKind::Cut => "fault-cut",
         FaultKind::Stall => "fault-stall",
         FaultKind::Hang => "fault-hang",
+        FaultKind::WrongClock => "fault-wrong-clock",
         FaultKind::Blackout => "fault-blackout",
         FaultKind::Rollback => "fault-rollback",
         FaultKind::SlowDisk => "fault-slow-disk",

@@ -39,6 +39,8 @@ pub struct Stage {
     pub(crate) is_raise_asked: bool,
     /// The logs whose disk was too full for their empty file, and that have written nothing since.
     pub(crate) fileless: BTreeMap<(BrokerId, LogId), TopicPartition>,
+    /// One broker has been given a clock that is off by days.
+    pub(crate) has_wrong_clock: bool,
 }
 
 /// A request of a broker to an object store.
@@ -66,6 +68,7 @@ impl Stage {
             violation: None,
             is_raise_asked: false,
             fileless: BTreeMap::new(),
+            has_wrong_clock: false,
         }
     }
 

@@ -66,6 +66,8 @@ fn frontend(cluster: &Cluster, user: &'static str, listener: usize) -> Frontend 
         max_pipelined: 8,
         seed: 1,
         loggers: Arc::default(),
+        memory: chronik_memory::Memory::unlimited(),
+        sessions: Arc::default(),
     };
     let mut frontend = Frontend::new(config, Arc::clone(&cluster.view));
     connect(&mut frontend, CONNECTION, (user, listener));

@@ -35,6 +35,8 @@ fn frontend() -> Frontend {
         max_pipelined: 8,
         seed: 1,
         loggers: Arc::default(),
+        memory: chronik_memory::Memory::unlimited(),
+        sessions: Arc::default(),
     };
     let mut frontend = Frontend::new(config, Arc::clone(&cluster.view));
     let client = Client::anonymous(CLIENTS, "127.0.0.1");

@@ -51,6 +51,8 @@ fn connected(cluster: &Cluster, software: &'static str) -> Frontend {
         max_pipelined: 8,
         seed: 1,
         loggers: Arc::default(),
+        memory: chronik_memory::Memory::unlimited(),
+        sessions: Arc::default(),
     };
     let mut made = Frontend::new(config, Arc::clone(&cluster.view));
     let frontend = &mut made;

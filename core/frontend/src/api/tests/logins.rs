@@ -33,6 +33,8 @@ fn guarded() -> Frontend {
         max_pipelined: 8,
         seed: 1,
         loggers: Arc::default(),
+        memory: chronik_memory::Memory::unlimited(),
+        sessions: Arc::default(),
     };
     let mut frontend =
         Frontend::new(config, Arc::clone(&cluster.view)).with_logins(listeners, [0; 32]);

@@ -38,6 +38,8 @@ pub(super) fn frontend(listener: usize) -> Frontend {
         max_pipelined: 8,
         seed: 1,
         loggers: Arc::default(),
+        memory: chronik_memory::Memory::unlimited(),
+        sessions: Arc::default(),
     };
     let mut frontend = Frontend::new(config, Arc::clone(&cluster.view));
     let client = Client::anonymous(listener, "127.0.0.1");

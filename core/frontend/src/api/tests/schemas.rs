@@ -40,6 +40,8 @@ fn stand() -> Stand {
         max_pipelined: 8,
         seed: 1,
         loggers: Arc::default(),
+        memory: chronik_memory::Memory::unlimited(),
+        sessions: Arc::default(),
     };
     let mut frontend = Frontend::new(config, Arc::clone(&cluster.view));
     let connected = FrontendInput::Connected(CONNECTION, Client::anonymous(CLIENTS, "client"));

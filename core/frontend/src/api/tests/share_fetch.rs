@@ -60,6 +60,8 @@ impl Bench {
             max_pipelined: 8,
             seed: 1,
             loggers: Arc::default(),
+            memory: chronik_memory::Memory::unlimited(),
+            sessions: Arc::default(),
         };
         let mut bench = Self {
             frontend: Frontend::new(config, Arc::clone(&cluster.view)),

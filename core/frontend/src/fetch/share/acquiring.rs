@@ -1,6 +1,9 @@
 //! What a shard lends is locked, so all of it has to be sent. A fetch therefore asks one shard after another for what is left
 //! of its limits, and asks none while its quota is used up. Any record ends its wait, whatever MinBytes says.
+//!
+//! It stands in line for memory before it asks the first shard, and again after a wait, but never once it has records.
 
+use chronik_memory::{Line, Place};
 use chronik_messages::{Acquire, AcquiredPart, ConnectionId, ShardId, ShareRequest};
 use chronik_model::{Mono, Now, TopicPartition};
 
@@ -22,6 +25,9 @@ pub(super) struct Acquiring {
     is_asking: bool,
     has_records: bool,
     has_error: bool,
+    /// Bytes that the memory budget still allows, once it was asked.
+    room_bytes: Option<usize>,
+    place: Option<Place>,
 }
 
 #[derive(Debug)]
@@ -90,6 +96,8 @@ impl Acquiring {
             is_asking: false,
             has_records: false,
             has_error: false,
+            room_bytes: None,
+            place: None,
         }
     }
 
@@ -106,6 +114,7 @@ impl Acquiring {
             self.has_error |= !part.error.is_none();
             self.left.max_records = self.left.max_records.saturating_sub(part.count);
             self.left.max_bytes = self.left.max_bytes.saturating_sub(part.bytes);
+            self.room_bytes = self.room_bytes.map(|it| it.saturating_sub(part.bytes));
             answer.take(part);
         }
     }
@@ -115,6 +124,16 @@ impl Acquiring {
         if self.waits() {
             self.source(shard).is_due = true;
         }
+    }
+
+    /// Leaves the line for memory if it is its turn. Returns whether it is out of the line.
+    ///
+    /// It keeps no lease: shards lend from batches that they have read already, and may first have to load their state.
+    pub(super) fn take_room(&mut self) -> bool {
+        if let Some(room) = self.place.as_ref().and_then(Place::take) {
+            (self.place, self.room_bytes) = (None, Some(room.bytes));
+        }
+        self.place.is_none()
     }
 
     /// No shard is asked any more.
@@ -127,7 +146,8 @@ impl Acquiring {
     }
 
     const fn is_full(&self) -> bool {
-        self.left.max_records == 0 || (self.has_records && self.left.max_bytes == 0)
+        let has_no_room = self.left.max_bytes == 0 || matches!(self.room_bytes, Some(0));
+        self.left.max_records == 0 || (self.has_records && has_no_room)
     }
 
     fn source(&mut self, shard: u32) -> &mut Source {
@@ -166,10 +186,24 @@ impl Pending {
             return self.end_acquiring(cx);
         }
         let Some(source) = due else {
+            it.room_bytes = None;
             if self.deadline.is_none() {
                 let deadline = cx.now.mono.plus_ms(it.left.max_wait_ms);
                 cx.timers.arm(*self.deadline.insert(deadline), self.ticket);
             }
+            return;
+        };
+        if it.room_bytes.is_none() && it.place.is_none() {
+            let memory = &cx.env.config.memory;
+            match memory.ask(Line::Reads, cx.env.waiter(), it.left.max_bytes) {
+                Ok(room) => it.room_bytes = Some(room.bytes),
+                Err(place) => {
+                    it.place = Some(place);
+                    cx.intake.wait_to_read(cx.now.mono, self.ticket);
+                }
+            }
+        }
+        let Some(room_bytes) = it.room_bytes else {
             return;
         };
         source.is_due = false;
@@ -181,7 +215,7 @@ impl Pending {
             partitions: source.partitions.clone(),
             max_records: it.left.max_records,
             is_record_limit: it.left.is_record_limit,
-            max_bytes: it.left.max_bytes,
+            max_bytes: it.left.max_bytes.min(room_bytes),
             at_least_one: !it.has_records,
             watch,
         };

@@ -67,7 +67,12 @@ impl Bench {
         let state_partition = first_partition(cluster.create(SHARE_STATE_TOPIC, &[1], &[]));
         let mut bench = Self {
             cluster,
-            shard: Shard::new(config(), Vec::new(), Default::default()),
+            shard: Shard::new(
+                config(),
+                chronik_memory::Memory::unlimited(),
+                Vec::new(),
+                Default::default(),
+            ),
             now: Now::default(),
             partition: first_partition(topic_id),
             is_disk_paused: false,
@@ -130,7 +135,7 @@ impl Bench {
         }
         loop {
             if !self.is_disk_paused && !self.disk_requests.is_empty() {
-                let DiskRequest { token, op } = self.disk_requests.remove(0);
+                let DiskRequest { token, op, .. } = self.disk_requests.remove(0);
                 let result = self.disk.carry_out(&op);
                 self.step(ShardInput::Disk(DiskDone { token, result }));
             } else if !self.is_journal_paused && self.shard.wants_commit() {

@@ -53,7 +53,7 @@ fn the_reason_is_shown_until_the_letters_are_written_from_disk_by_a_later_leader
     let mut bench = Bench::rejecting();
     let reason = bench.view().unwrap().dead_letter_error.unwrap();
     assert!(reason.ends_with("it does not exist"), "{reason}");
-    bench.shard.set_tail_bytes(0);
+    bench.shard.replicas.store.set_tail_bytes(0);
     bench.produce(1);
     bench.lead_anew();
     assert_eq!(bench.take("a", 9), [(3, 3, 1)]);

@@ -47,7 +47,7 @@ impl Bench {
 
     /// All records so far are in segments only.
     fn empty_tail(&mut self) {
-        self.shard.set_tail_bytes(0);
+        self.shard.replicas.store.set_tail_bytes(0);
         self.produce(1);
         self.pass(60_000);
     }

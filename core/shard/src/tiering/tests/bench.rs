@@ -97,7 +97,12 @@ impl Node {
         config.limits.tail_bytes = 0;
         Self {
             id,
-            shard: Shard::new(config, Vec::new(), Default::default()),
+            shard: Shard::new(
+                config,
+                chronik_memory::Memory::unlimited(),
+                Vec::new(),
+                Default::default(),
+            ),
             disk: SimDisk::default(),
             disk_requests: VecDeque::new(),
             frames: 0,
@@ -560,7 +565,7 @@ impl Bench {
             }
             let own = &mut self.nodes[node];
             if !self.is_disk_paused
-                && let Some(DiskRequest { token, op }) = own.disk_requests.pop_front()
+                && let Some(DiskRequest { token, op, .. }) = own.disk_requests.pop_front()
             {
                 let result = own.disk.carry_out(&op);
                 self.step(node, ShardInput::Disk(DiskDone { token, result }));

@@ -387,21 +387,6 @@ fn an_idle_producer_knows_the_newest_try_of_its_markers() {
 }
 
 #[test]
-fn a_steady_set_of_producers_stays_unpacked_and_is_never_forgotten_for_memory() {
-    let mut table = ProducerTable::default();
-    for offset in 0..3_300 {
-        let batch = Sequenced {
-            producer_id: ProducerId(offset % 1_100),
-            ..batch(0, 0, 0)
-        };
-        table.record(&batch, (Offset(offset), Offset(offset)), Offset(0));
-    }
-    assert_eq!(table.idle.len(), 0);
-    assert_eq!([(); 2].map(|()| table.forget_longest_idle()), [100, 0]);
-    assert!(!table.has_batches(ProducerId(99)) && table.has_batches(ProducerId(100)));
-}
-
-#[test]
 fn a_leader_that_has_nothing_to_forget_rewrites_no_idle_producer() {
     let mut table = ProducerTable::default();
     for id in 0..1_000 {

@@ -36,6 +36,7 @@ pub(super) struct Run {
     pub(super) groups: VecDeque<Vec<Source>>,
     /// The map, unless a step has it.
     pub(super) map: Option<OffsetMap>,
+    pub(super) map_bytes: usize,
     /// What is known of transactions, unless a step has it.
     pub(super) transactions: SeenTransactions,
     /// The segment whose aborted transactions that has.
@@ -107,6 +108,7 @@ impl Run {
             at: start_of(sources.front()),
             sources,
             groups: VecDeque::new(),
+            map_bytes: map.size_bytes(),
             map: Some(map),
             transactions: SeenTransactions::default(),
             entered: None,

@@ -1,6 +1,6 @@
 //! Commits in bulk: the segment has the bytes, and the journal says so.
 
-use chronik_model::Offset;
+use chronik_model::{LogId, Offset};
 use chronik_sim_disk::Crash;
 use chronik_storage::log::LogConfig;
 
@@ -48,6 +48,25 @@ fn the_journal_has_none_of_what_is_committed_in_bulk() {
     story.drain();
     assert_eq!((waiting, story.of(id).stable_end()), (0, Offset(23)));
 }
+
+#[test]
+fn j28_a_commit_in_bulk_hurries_what_a_trim_has_asked_of_its_log() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    story.append(id, 100);
+    story.commit();
+    story.shell.store.start_trim(u64::MAX);
+    assert_eq!(story.shell.store.oldest_awaited(), None);
+    story.append(id, JOURNALED_BATCH_BYTES + 1);
+    story.shell.store.end_turn();
+    assert_eq!(story.shell.store.take_hurried(), [LogId(id)]);
+    assert!(story.shell.store.oldest_awaited().is_some());
+}
+
+chronik_model::killed_by!(
+    BulkWaitsInBackground,
+    j28_a_commit_in_bulk_hurries_what_a_trim_has_asked_of_its_log
+);
 
 #[test]
 fn the_journal_has_all_of_the_metadata_log() {

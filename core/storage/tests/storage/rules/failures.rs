@@ -28,6 +28,7 @@ fn j9_without_space_data_waits_in_memory_and_is_written_later() {
         max_bytes: 1 << 20,
         at_least_one: true,
         as_range: false,
+        is_urgent: false,
     };
     let outcome = story.shell.store.read(slot, &request, 1);
     assert!(

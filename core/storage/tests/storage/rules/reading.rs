@@ -56,6 +56,7 @@ fn read_through(shell: &mut Shell, id: u64, end: i64) {
             max_bytes: 3000,
             at_least_one: true,
             as_range: false,
+            is_urgent: false,
         };
         let bytes = match shell.store.read(slot, &request, 4) {
             ReadOutcome::Batches { pieces, .. } => pieces.concat(),
@@ -101,6 +102,7 @@ fn read_ranges(shell: &mut Shell, id: u64, end: i64, max_bytes: usize) -> [usize
             max_bytes,
             at_least_one: true,
             as_range: true,
+            is_urgent: false,
         };
         let (bytes, next) = match shell.store.read(slot, &request, 4) {
             ReadOutcome::Batches { pieces, .. } => (pieces.concat(), None),
@@ -254,7 +256,7 @@ fn wait_for_record(
 ) -> (Option<Offset>, Vec<u64>) {
     let (mut begun, mut found) = (Vec::new(), found.ok());
     while found.is_none() {
-        for DiskRequest { token, op } in story.shell.store.take_requests() {
+        for DiskRequest { token, op, .. } in story.shell.store.take_requests() {
             if let DiskOp::FindTimestamp { query, .. } = &op {
                 begun.push(query.start.position);
             }
@@ -323,6 +325,7 @@ fn indexes_of_closed_segments_take_no_more_memory_than_they_may() {
             max_bytes: 1,
             at_least_one: true,
             as_range: false,
+            is_urgent: false,
         };
         story.shell.store.read(slot, &request, 4);
         story.shell.work(10).unwrap();
@@ -346,11 +349,12 @@ fn begin_of_read(story: &mut Story, id: u64, offset: i64) -> u64 {
         max_bytes: 1,
         at_least_one: true,
         as_range: false,
+        is_urgent: false,
     };
     let outcome = story.shell.store.read(slot, &request, 4);
     assert!(matches!(outcome, ReadOutcome::OnDisk), "{outcome:?}");
     let mut begin = None;
-    for DiskRequest { token, op } in story.shell.store.take_requests() {
+    for DiskRequest { token, op, .. } in story.shell.store.take_requests() {
         if let DiskOp::Read { selection, .. } = &op {
             begin = Some(selection.start.position);
         }

@@ -26,6 +26,7 @@ impl Story {
             max_bytes,
             at_least_one: true,
             as_range: false,
+            is_urgent: false,
         };
         let slot = self.shell.slot_of(id).unwrap();
         self.shell.store.read(slot, &request, 0)

@@ -277,6 +277,7 @@ fn request(from: i64, bound: i64, max_bytes: usize) -> ReadRequest {
         max_bytes,
         at_least_one: true,
         as_range: false,
+        is_urgent: false,
     }
 }
 

@@ -390,8 +390,8 @@ fn sessions_that_are_not_known_or_out_of_step_are_refused() {
     };
     check(one, (id, 2), ErrorCode::InvalidFetchSessionEpoch);
     check(one, (id + 1, 1), ErrorCode::FetchSessionIdNotFound);
-    check(other, (id, 1), ErrorCode::FetchSessionIdNotFound);
-    check(one, (id, 1), ErrorCode::None);
+    // A client finds its session on any connection, whichever frontend has that.
+    check(other, (id, 1), ErrorCode::None);
     check(one, (id, 1), ErrorCode::InvalidFetchSessionEpoch);
     check(one, (id, -1), ErrorCode::None);
     check(one, (id, 2), ErrorCode::FetchSessionIdNotFound);

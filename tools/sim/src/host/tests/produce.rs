@@ -102,10 +102,10 @@ fn a_failed_produce_without_acknowledgement_closes_the_connection_and_stores_the
         let (admin, producer) = (sim.connect(0), sim.connect(1));
         let topic = sim.create(admin, "t", 1, &[]);
         let good = (0, plain(&mut sim));
+        let before = good.1.values.len();
         assert_eq!(sim.produce(producer, topic, 0, &[good]), None);
         let call = sim.send_create(producer, "u", 1, &[]);
         sim.created(call, "u");
-        let before = sim.read_whole(admin, topic, 0).len();
         let (nowhere, rest) = ((1, plain(&mut sim)), (0, plain(&mut sim)));
         let expected = before + rest.1.values.len();
         sim.produce(producer, topic, 0, &[nowhere, rest]);

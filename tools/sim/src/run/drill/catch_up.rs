@@ -27,7 +27,7 @@ const MOST_DELAY_NS: u64 = 40 * MS;
 pub(super) fn setup(seed: Seed) -> Setup {
     let mut setup = steady::setup(seed, 3, 3);
     // Partitions of different shards never share a fetch session.
-    setup.shards = 1;
+    setup.hardware = Some(crate::run::Hardware::roomy(1, 2));
     (setup.journal_file_bytes, setup.write_back_bytes) = (8 << 20, 256 << 10);
     (setup.pace.has_volume, setup.pace.journal_ns) = (true, MS);
     setup

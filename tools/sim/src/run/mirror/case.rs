@@ -133,7 +133,8 @@ impl Terms {
         let (seed, brokers) = (self.seed_of(site), self.brokers[site as usize]);
         let mut rng = seed.stream(Purpose::Mirror, 0);
         let mut setup = steady::setup(seed, brokers, brokers);
-        (setup.site, setup.cluster, setup.frontends) = (site as u8, site as u8, 1);
+        (setup.site, setup.cluster) = (site as u8, site as u8);
+        setup.hardware = Some(crate::run::Hardware::roomy(pick(&mut rng, &[1, 2, 4]), 1));
         setup.journal_file_bytes = 128 << 10;
         setup.tail_bytes = pick(&mut rng, &[2 << 10, 1 << 20]);
         setup.pace.jitter_ns = pick(&mut rng, &[100_000, 100_000, 3_000_000]);

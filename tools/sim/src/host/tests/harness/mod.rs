@@ -22,7 +22,7 @@ use crate::host::node::{From, Moment, Node};
 use crate::host::{Host, HostEvent, start};
 use crate::network::NetworkEvent;
 use crate::random::Seed;
-use crate::run::{Pace, Setup};
+use crate::run::{Hardware, Pace, Setup};
 use crate::world::{Event, Note, Stage, Trace, Unwatched, World};
 use client::Connection;
 use ledger::Ledger;
@@ -32,6 +32,8 @@ const BROKER: BrokerId = BrokerId(0);
 const MOST_STEPS: u64 = 200_000;
 /// The longest time that a message takes, unless its class is slow.
 const MESSAGE_NS: u64 = 20_000;
+
+const HARDWARE: Hardware = Hardware::roomy(3, 2);
 
 /// The seeds of a test. `SIM_FACTOR`, where it is set at compile time, makes them more.
 pub(crate) fn seeds(count: u64) -> std::ops::Range<u64> {
@@ -47,7 +49,12 @@ pub(crate) fn is_synced(disk: &SimDisk, directory: &str) -> bool {
 
 /// Recovers a directory without serving it.
 pub(crate) fn recover(options: &Options, disk: &mut SimDisk) -> Result<Started, StartError> {
-    let start = start::prepare(disk, &options.setup(0), BROKER, &mut Rng::new(0));
+    let start = start::prepare(
+        disk,
+        (&options.setup(0), HARDWARE),
+        BROKER,
+        &mut Rng::new(0),
+    );
     start.unwrap().run(disk, Now::default())
 }
 
@@ -86,8 +93,7 @@ impl Options {
         let settings = self.broker.iter();
         let settings = settings.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
         Setup {
-            shards: 3,
-            frontends: 2,
+            hardware: Some(HARDWARE),
             max_pipelined: self.max_pipelined,
             journal_files: 4,
             journal_file_bytes: self.journal_file_bytes,

@@ -60,8 +60,7 @@ impl Cluster {
     pub(super) fn new(seed: u64) -> Self {
         let setup = Rc::new(Setup {
             brokers: HOSTS,
-            shards: 1,
-            frontends: 1,
+            hardware: Some(crate::run::Hardware::roomy(1, 1)),
             journal_files: JOURNAL_FILES,
             journal_file_bytes: 64 << 10,
             pace: Pace {
@@ -139,7 +138,12 @@ impl Cluster {
         let listed = u16::try_from(listed).unwrap();
         Rc::make_mut(&mut host.setup).joining = Some(Joining { listed, timeout });
         host.disk = SimDisk::default();
-        let start = start::prepare(&mut host.disk, &host.setup, host.id, &mut self.rng);
+        let start = start::prepare(
+            &mut host.disk,
+            (&host.setup, host.hardware),
+            host.id,
+            &mut self.rng,
+        );
         let directory = DirectoryId(start.unwrap().meta.directory_id);
         self.nodes.insert(id, directory);
     }

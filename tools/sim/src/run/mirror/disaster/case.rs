@@ -82,7 +82,11 @@ pub(super) fn terms(seed: Seed, has_faults: bool) -> Terms {
 pub(super) fn setup(terms: &Terms, site: Site, cluster: u8) -> Setup {
     let (mut setup, seed) = (terms.setup(site), terms.seed_of(site));
     let (mut rng, replicas) = (seed.stream(Purpose::Mirror, 1), setup.brokers.min(3));
-    (setup.cluster, setup.shards) = (cluster, pick(&mut rng, &[1, 1, 1, 2]));
+    setup.cluster = cluster;
+    setup.hardware = Some(crate::run::Hardware::roomy(
+        pick(&mut rng, &[1, 1, 1, 2]),
+        1,
+    ));
     (setup.journal_files, setup.journal_file_bytes) = (3, 64 << 10);
     tiering::draw(seed, &mut setup, false);
     // With the default of an hour only full objects are uploaded, and those end inside transactions.

@@ -1,16 +1,14 @@
 //! A share of the budget, and bytes that hold one.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use chronik_storage::store::Keep;
 
 use super::Memory;
 
 /// What memory is held for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// Parts of requests that need no place in the line, and requests that wait behind others.
     Requests,
     /// Large requests, from the place that was kept for them until they are handled.
@@ -22,8 +20,14 @@ pub(crate) enum Kind {
     Journal,
     /// Durable batches, in the tail or only in replies.
     Batches,
-    /// Batches that were read from disk, or are about to be.
+    /// Batches that were read from disk for consumers.
     ColdReads,
+    /// The same for followers.
+    ReplicaReads,
+    /// What is kept free for the Fetches of consumers that are reading from disk.
+    ReservedForReads,
+    /// The table of keys of a running compaction.
+    Compaction,
     /// Replies other than batches.
     Replies,
     /// Requests that wait in tunnels.
@@ -37,13 +41,17 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 11] = [
+    /// Every kind.
+    pub const ALL: [Self; 14] = [
         Self::Requests,
         Self::LargeRequests,
         Self::SetAside,
         Self::Journal,
         Self::Batches,
         Self::ColdReads,
+        Self::ReplicaReads,
+        Self::ReservedForReads,
+        Self::Compaction,
         Self::Replies,
         Self::Forwarded,
         Self::Searches,
@@ -52,7 +60,8 @@ impl Kind {
     ];
 
     /// The label of metrics.
-    pub(crate) const fn name(self) -> &'static str {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Requests => "requests",
             Self::LargeRequests => "large_requests",
@@ -60,6 +69,9 @@ impl Kind {
             Self::Journal => "journal",
             Self::Batches => "batches",
             Self::ColdReads => "cold_reads",
+            Self::ReplicaReads => "replica_reads",
+            Self::ReservedForReads => "reserved_for_reads",
+            Self::Compaction => "compaction",
             Self::Replies => "replies",
             Self::Forwarded => "forwarded",
             Self::Searches => "searches",
@@ -67,23 +79,19 @@ impl Kind {
             Self::HttpBodies => "http_bodies",
         }
     }
-
-    pub(super) const fn index(self) -> usize {
-        self as usize
-    }
 }
 
 /// Memory that is accounted for until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Lease {
+pub struct Lease {
     memory: Arc<Memory>,
     kind: Kind,
     bytes: u64,
 }
 
 impl Lease {
-    pub(super) fn new(memory: Arc<Memory>, kind: Kind, bytes: u64) -> Self {
-        memory.change(kind, |held| held.fetch_add(bytes, Ordering::Relaxed));
+    /// Of bytes that the budget counts already.
+    pub(super) const fn of_held(memory: Arc<Memory>, kind: Kind, bytes: u64) -> Self {
         Self {
             memory,
             kind,
@@ -92,24 +100,24 @@ impl Lease {
     }
 
     /// Bytes of it.
-    pub(crate) const fn bytes(&self) -> u64 {
+    #[must_use]
+    pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
     /// Makes it larger, without asking, or smaller.
-    pub(crate) fn resize(&mut self, bytes: u64) {
+    pub fn resize(&mut self, bytes: u64) {
         let before = std::mem::replace(&mut self.bytes, bytes);
-        self.memory.change(self.kind, |held| {
-            held.fetch_add(bytes, Ordering::Relaxed);
-            held.fetch_sub(before, Ordering::Relaxed)
-        });
         if bytes < before {
-            self.memory.settle();
+            self.memory.give_back(self.kind, before - bytes);
+        } else {
+            self.memory.add(self.kind, bytes - before);
         }
     }
 
     /// Ties the lease to the bytes that it is for: it ends with the last slice of them.
-    pub(crate) fn keep(self, bytes: Bytes) -> Bytes {
+    #[must_use]
+    pub fn keep(self, bytes: Bytes) -> Bytes {
         Bytes::from_owner(Kept {
             bytes,
             _lease: self,
@@ -119,20 +127,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let bytes = self.bytes;
-        self.memory
-            .change(self.kind, |held| held.fetch_sub(bytes, Ordering::Relaxed));
-        self.memory.settle();
-    }
-}
-
-/// Accounts for batches of topics that do without the journal.
-#[derive(Debug)]
-pub(super) struct BatchKeeper(pub(super) Arc<Memory>);
-
-impl Keep for BatchKeeper {
-    fn keep(&self, bytes: Bytes) -> Bytes {
-        self.0.take(Kind::Batches, bytes.len()).keep(bytes)
+        self.memory.give_back(self.kind, self.bytes);
     }
 }
 

@@ -1,0 +1,164 @@
+//! The wall clocks of the other nodes, and the time of the cluster that follows from them (rule S6).
+//!
+//! A leader deletes for all replicas by its own clock, and stamps records by it. So a node whose clock is far from the
+//! others' goes by theirs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_messages::Severity;
+use chronik_model::{ClusterTime, Mono, NodeId, Now, mutant};
+
+/// The time is told anew when it is off by this much, so that it does not follow each delay of the network.
+const STEP_MS: u64 = 2_000;
+/// An answer that took longer says little about the time.
+const LONGEST_ROUND_TRIP: Duration = Duration::from_secs(1);
+/// What a node has said counts for this long.
+const VALID_FOR: Duration = Duration::from_secs(10);
+
+/// What a node says of the time, in ms since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Reading {
+    /// By its own clock, uncorrected. Otherwise nodes would confirm each other's mistakes.
+    pub(super) own_ms: i64,
+    /// By the clocks of the last majority that it has seen agree.
+    pub(super) agreed_ms: Option<i64>,
+}
+
+/// Compares the wall clocks of a cluster.
+#[derive(Debug, Default)]
+pub(super) struct Clocks {
+    others: BTreeMap<NodeId, Heard>,
+    /// Of the last majority that agreed.
+    agreed: Option<ClusterTime>,
+    /// What the host was told last.
+    told: Option<ClusterTime>,
+    /// The operator was told that this node's clock is wrong.
+    has_warned: bool,
+}
+
+/// The last [`Reading`] of a node.
+#[derive(Debug, Clone, Copy)]
+struct Heard {
+    at: Mono,
+    own: ClusterTime,
+    agreed: Option<ClusterTime>,
+}
+
+impl Clocks {
+    /// What this node says now.
+    pub(super) fn reading(&self, now: Now) -> Reading {
+        Reading {
+            own_ms: now.wall_ms,
+            agreed_ms: self.agreed.map(|time| time.at(now.mono)),
+        }
+    }
+
+    /// A node has answered the ping that left at `asked`.
+    pub(super) fn hear(&mut self, now: Mono, asked: Mono, node_id: NodeId, reading: Reading) {
+        if now.since(asked) <= LONGEST_ROUND_TRIP {
+            let heard = Heard {
+                at: now,
+                own: ClusterTime::of(now, reading.own_ms),
+                agreed: reading.agreed_ms.map(|ms| ClusterTime::of(now, ms)),
+            };
+            self.others.insert(node_id, heard);
+        }
+    }
+
+    /// The time to go by, if it has changed. `nodes` counts the cluster.
+    pub(super) fn review(&mut self, now: Now, nodes: usize) -> Option<ClusterTime> {
+        self.others
+            .retain(|_, it| now.mono.since(it.at) < VALID_FOR);
+        if self.others.is_empty() || mutant!(OwnClockTrusted) {
+            return None;
+        }
+        let own = ClusterTime::of(now.mono, now.wall_ms);
+        let all = || std::iter::once(own).chain(self.others.values().map(|it| it.own));
+        let has_majority =
+            |one: &ClusterTime| 2 * all().filter(|other| other.agrees_with(*one)).count() > nodes;
+        self.agreed = all().find(has_majority).or(self.agreed);
+        let of_others = || {
+            self.others
+                .values()
+                .filter_map(|it| it.agreed)
+                .min_by_key(|it| it.0)
+        };
+        // Where nobody knows which clock is right, the earliest one deletes nothing too soon.
+        let earliest = || all().min_by_key(|it| it.0);
+        let time = self.agreed.or_else(of_others).or_else(earliest)?;
+        let is_news = self
+            .told
+            .is_none_or(|told| told.0.abs_diff(time.0) > STEP_MS);
+        is_news.then(|| *self.told.insert(time))
+    }
+
+    /// A line for the operator, if this node's clock has left the time of the cluster, or is back.
+    pub(super) fn news(&mut self, now: Now) -> Option<(Severity, String)> {
+        let ahead_ms = now.wall_ms.saturating_sub(self.told?.correct(now).wall_ms);
+        if std::mem::replace(&mut self.has_warned, ahead_ms != 0) == (ahead_ms != 0) {
+            return None;
+        }
+        let side = match ahead_ms {
+            0 => {
+                return Some((
+                    Severity::Info,
+                    "this node's clock agrees with the others again".into(),
+                ));
+            }
+            1.. => "ahead of",
+            ..0 => "behind",
+        };
+        let line = format!(
+            "this node's clock is {} s {side} the other nodes. It goes by their time for retention, expiry and timestamps: correct its clock, and run NTP on every node",
+            ahead_ms.unsigned_abs() / 1_000
+        );
+        Some((Severity::Warning, line))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_MS: i64 = 86_400_000;
+
+    /// One of three nodes, at this second. All clocks are given as days off the true time. Returns the correction in days.
+    fn review(clocks: &mut Clocks, second: i64, own: i64, others: &[(i64, Option<i64>)]) -> i64 {
+        let (mono, time) = (Mono(0).plus_ms(second * 1_000), |days| {
+            second * 1_000 + days * DAY_MS
+        });
+        for (id, (own, agreed)) in (2..).zip(others) {
+            let reading = Reading {
+                own_ms: time(*own),
+                agreed_ms: agreed.map(time),
+            };
+            clocks.hear(mono, mono, NodeId(id), reading);
+        }
+        let wall_ms = time(own);
+        let now = Now { mono, wall_ms };
+        clocks.review(now, 3);
+        (clocks.told.unwrap().correct(now).wall_ms - wall_ms) / DAY_MS
+    }
+
+    #[test]
+    fn s6_a_node_that_starts_goes_by_a_majority_or_else_by_the_earliest_clock() {
+        let check = |own, others: &[_]| review(&mut Clocks::default(), 0, own, others);
+        assert_eq!(check(30, &[(0, None), (0, None)]), -30);
+        assert_eq!(check(-30, &[(0, None), (0, None)]), 30);
+        assert_eq!(check(0, &[(-30, None), (0, None)]), 0);
+        assert_eq!(check(30, &[(0, None)]), -30);
+        assert_eq!(check(0, &[(30, None)]), 0);
+        assert_eq!(check(0, &[(-30, Some(0))]), 0);
+        assert_eq!(check(-30, &[(0, Some(0))]), 30);
+    }
+
+    #[test]
+    fn s6_a_node_keeps_the_agreed_time_until_another_majority_agrees() {
+        let mut clocks = Clocks::default();
+        assert_eq!(review(&mut clocks, 0, 0, &[(0, None)]), 0);
+        assert_eq!(review(&mut clocks, 20, 0, &[(-30, None)]), 0);
+        assert_eq!(review(&mut clocks, 40, 30, &[]), -30);
+        assert_eq!(review(&mut clocks, 60, 30, &[(30, Some(0))]), 0);
+    }
+}

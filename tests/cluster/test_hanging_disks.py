@@ -1,0 +1,72 @@
+"""A disk that stops answering: its node sends its clients elsewhere, holds nobody up, and says so."""
+
+import json
+import time
+
+import pytest
+
+from support import raw, wire
+from support.clusters import Cluster
+from support.commands import command
+from support.deadline import PATIENCE_S, watch
+from support.disks import frozen
+from support.injecting import SYNCS, WRITES, HangingCalls
+from support.nodes import Node
+from support.reader import Reader
+from support.web import get_page
+from support.writer import Writer
+
+pytestmark = pytest.mark.chronik_only
+
+# Far below the 30 s after which a request times out, and a follower has lagged for too long.
+LONGEST_WAIT_S = 12.0
+
+
+def assert_says_so(node: Node, healthy: Node) -> None:
+    watch("the node to be unready", lambda: get_page(node, "/readyz"), lambda it: it[0] == 503)
+    findings = json.loads(command(healthy.bootstrap, "doctor", "--output=json").stdout)
+    assert any(it["level"] == "problem" and f"node {node.node_id}" in it["message"] for it in findings), findings
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("is_controller", [False, True], ids=["broker", "controller"])
+def test_the_clients_of_a_leader_whose_disk_hangs_go_on(cluster: Cluster, own_disk, is_controller, record_property):
+    disks = {node: own_disk(node) for node in cluster.nodes}
+    cluster.start()
+    cluster.create_topic("t", 3)
+    controller = cluster.controller()
+    victim = controller if is_controller else cluster.others(controller)[0]
+    # Otherwise librdkafka would learn of a new leader by asking another node.
+    only_victim = {"bootstrap.servers": victim.bootstrap}
+    with Writer(cluster, "t", **only_victim) as writer, Reader(cluster, "t", only_victim) as reader:
+        reader.wait_for(len(writer.sent))
+        cluster.wait_healed("t")
+        writer.take_gaps()
+        with frozen(disks[victim]):
+            writer.wait_for_progress()
+            waited_s = max(writer.take_gaps())
+            reader.wait_for(len(writer.sent))
+            assert_says_so(victim, cluster.others(victim)[0])
+        cluster.wait_healed("t")
+    record_property("the longest wait of a producer", f"{waited_s:.1f} s")
+    assert waited_s < LONGEST_WAIT_S
+    writer.check()
+
+
+def test_batches_that_bypass_the_journal_do_not_wait_for_a_hanging_follower(cluster: Cluster, record_property):
+    cluster.start()
+    cluster.create_topic("t", 1, {"max.message.bytes": str(2 << 20)})
+    leader, batch = cluster.leader("t"), raw.record_batch(bytes(1_200_000))
+    follower = next(node for node in cluster.others(leader) if not node.is_controller())
+    with wire.Connection(leader.port, PATIENCE_S) as producer:
+        for _ in range(3):
+            assert raw.produce(producer, "t", 0, batch) == wire.ERROR_NONE
+        with HangingCalls(follower, follower.data_dir.glob("topics/t-0.*/*.log"), f"{WRITES},{SYNCS}"):
+            began = time.monotonic()
+            assert raw.produce(producer, "t", 0, batch) == wire.ERROR_NONE
+            waited_s = time.monotonic() - began
+            assert_says_so(follower, leader)
+    record_property("a large batch waited", f"{waited_s:.1f} s")
+    assert waited_s < LONGEST_WAIT_S
+    cluster.wait_healed("t")
+    cluster.stop_and_compare("t")

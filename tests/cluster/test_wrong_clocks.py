@@ -1,0 +1,68 @@
+"""Nodes whose wall clocks are wrong."""
+
+import json
+import time
+
+import pytest
+
+from support.clocks import DAY_S, make_adjustable, set_clock
+from support.clusters import Cluster
+from support.commands import command
+from support.deadline import PATIENCE_S, wait_until
+from support.logs import logs_of
+from support.producing import write_records
+from support.reading import read_topic
+from support.writer import Writer
+
+pytestmark = pytest.mark.chronik_only
+
+CHECK_S = 0.2
+
+
+@pytest.mark.parametrize("days", [pytest.param(30, marks=pytest.mark.gate), -30])
+def test_a_node_that_starts_with_a_wrong_clock_goes_by_the_others(cluster: Cluster, days: int):
+    cluster.start({"log.retention.check.interval.ms": str(int(CHECK_S * 1_000))})
+    cluster.create_topic("kept", 3)
+    cluster.create_topic("stamped", 3, {"message.timestamp.type": "LogAppendTime"})
+    cluster.create_topic("short", 3, {"retention.ms": "1000"})
+    one_each = [{"value": "v", "partition": partition} for partition in range(3)]
+    write_records(cluster.bootstrap, "kept", one_each)
+    wrong = cluster.nodes[2]
+    wrong.stop()
+    make_adjustable(wrong)
+    set_clock(wrong, days * DAY_S)
+    wrong.start()
+    for topic in ("kept", "stamped", "short"):
+        cluster.wait_healed(topic)
+        write_records(cluster.bootstrap, topic, one_each)
+
+    # Each leader has then checked its retention.
+    is_empty = lambda: [log[:2] for log in logs_of(cluster.nodes, "short")] == [(1, 1)] * 3
+    wait_until("the records of a second to expire", PATIENCE_S / 3, is_empty)
+    assert [log[:2] for log in logs_of(cluster.nodes, "kept")] == [(0, 2)] * 3
+    stamps = [it.timestamp()[1] / 1_000 for it in read_topic(cluster.bootstrap, "stamped", 3)]
+    assert len(stamps) == 3 and all(abs(it - time.time()) < PATIENCE_S for it in stamps), stamps
+    wrong.wait_for_line("this node's clock is", "ahead of" if days > 0 else "behind")
+    findings = json.loads(command(cluster.bootstrap, "doctor", "--output=json").stdout)
+    assert any((it["check"], it["level"]) == ("clocks", "warning") for it in findings), findings
+
+
+def test_leaders_fail_over_between_nodes_whose_clocks_leap(cluster: Cluster):
+    for node in cluster.nodes:
+        make_adjustable(node)
+    cluster.start()
+    # As in Kafka, a leader refuses records that are more than an hour ahead of its clock.
+    cluster.create_topic("t", 3, {"message.timestamp.after.max.ms": str(2**62), "retention.ms": "-1"})
+    controller = cluster.controller()
+    behind, ahead = cluster.others(controller)
+    with Writer(cluster, "t") as writer:
+        for node, years in [(controller, 1), (behind, -10), (ahead, 10)]:
+            set_clock(node, years * 365 * DAY_S)
+        writer.wait_for_progress()
+        controller.kill9()
+        writer.wait_for_progress()
+        set_clock(controller, 0)
+        controller.start()
+    writer.check()
+    year = lambda node: int(json.loads(node.tail(1))["timestamp"][:4])
+    assert year(behind) < year(controller) < year(ahead), "the clocks did not leap"
