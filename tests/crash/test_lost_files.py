@@ -37,8 +37,9 @@ def test_nothing_more_is_acknowledged_into_a_removed_file(start_broker, removed:
             assert acknowledged < UNNOTICED_BYTES
             deadline.check("a refusal")
     assert error == KafkaError.KAFKA_STORAGE_ERROR
-    broker.wait_for_line("removed")
-    assert get_page(broker, "/readyz")[0] == 503
+    broker.wait_for_line("another program has removed")
+    # Without one partition, the server still serves the others.
+    assert get_page(broker, "/readyz")[0] == (503 if removed == "journal" else 200)
     findings = json.loads(command(broker.bootstrap, "doctor", "--output=json").stdout)
     assert any(it["level"] == "problem" for it in findings), findings
     broker.kill9()

@@ -1,6 +1,6 @@
 //! What a shard makes of the journal's and the disk's answers.
 
-use chronik_messages::{Asker, DirectoryInput, Message, PartitionAnswer, QuorumInput};
+use chronik_messages::{Asker, DirectoryInput, Message, PartitionAnswer, QuorumInput, ShardId};
 use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
 use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::journal::underway::DiskSpeed;
@@ -158,9 +158,12 @@ impl Shard {
     /// The directory is lost to this process: every reply that waits is refused.
     pub(super) fn go_offline(&mut self, reason: &str, out: &mut ShardOutputs) {
         self.replicas.store.go_offline(reason);
-        out.warnings.push(format!(
-            "data directory offline: {reason}. Nothing is acknowledged until the disk is repaired and the server started again"
-        ));
+        // Every shard hears of it, and one line is enough.
+        if self.config.id == ShardId::METADATA {
+            out.warnings.push(format!(
+                "data directory offline: {reason}. Nothing is acknowledged until the disk is repaired and the server started again"
+            ));
+        }
         self.replicas
             .refuse_waiting(ErrorCode::KafkaStorageError, out);
         self.coordinate(out).fail();

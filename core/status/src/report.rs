@@ -26,6 +26,9 @@ pub struct Report {
     pub level: u8,
     /// The node's wall clock, in ms since 1970.
     pub at_ms: i64,
+    /// How far its machine's clock is ahead of that, if the node goes by the time of the others (rule S6).
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub clock_error_ms: i64,
     /// How long the process has been running.
     pub uptime_ms: u64,
     /// Eight random hex digits, others with each start.

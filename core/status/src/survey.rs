@@ -142,10 +142,11 @@ impl<A> Survey<A> {
         // The node has read its clock between the question and now.
         let nearest = report.at_ms.max(asked.began.wall_ms).min(now.wall_ms);
         let ahead_ms = report.at_ms.saturating_sub(nearest);
+        let ahead_ms = if from == self.own { 0 } else { ahead_ms };
         let heard = Heard {
             round,
             at_ms: now.wall_ms,
-            clock_ahead_ms: if from == self.own { 0 } else { ahead_ms },
+            clock_ahead_ms: ahead_ms.saturating_add(report.clock_error_ms),
             report,
         };
         self.heard.insert(from, heard);

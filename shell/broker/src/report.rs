@@ -38,7 +38,7 @@ pub(crate) struct Reporter {
 impl Reporter {
     pub(crate) fn report(&mut self) -> Report {
         let (shards, vitals) = (self.shards(), self.vitals());
-        let (hub, now) = (&self.hub, self.hub.clock.uncorrected());
+        let (hub, now) = (&self.hub, self.hub.clock.now());
         let view = hub.view();
         // A single server has no control thread, and leads its quorum of one.
         let applied = view
@@ -62,6 +62,7 @@ impl Reporter {
             highest_level: chronik_model::Level::NEWEST.0,
             level: view.as_ref().map_or(0, |view| view.image.level().0),
             at_ms: now.wall_ms,
+            clock_error_ms: hub.clock.error_ms(),
             uptime_ms: now.mono.0 / 1_000_000,
             remote: hub.remote_status(view.as_deref()),
             epoch: view.and_then(|view| Some(view.broker_epoch()?.0)),

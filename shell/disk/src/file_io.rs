@@ -155,10 +155,12 @@ pub(crate) fn is_cached(file: &File, range: Range<u64>) -> bool {
 /// [`io::ErrorKind::NotFound`] if it has not.
 pub(crate) fn check_name(file: &File, path: &Path) -> io::Result<()> {
     use std::os::unix::fs::MetadataExt;
-    if fs::metadata(path)?.ino() == file.metadata()?.ino() {
-        return Ok(());
+    match fs::metadata(path) {
+        Ok(named) if named.ino() == file.metadata()?.ino() => return Ok(()),
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+        Ok(_) | Err(_) => {}
     }
-    let detail = "another file has taken its name";
+    let detail = "another program has removed or replaced this file";
     Err(io::Error::new(ErrorKind::NotFound, detail))
 }
 

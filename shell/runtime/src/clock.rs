@@ -41,9 +41,20 @@ impl Clock {
     /// Both clocks. In a cluster, the wall clock is that of the other nodes if this machine's is far from theirs.
     #[inline]
     pub fn now(&self) -> Now {
+        self.correct(self.uncorrected())
+    }
+
+    /// How far the machine's wall clock is ahead of [`Clock::now`].
+    pub fn error_ms(&self) -> i64 {
+        let own = self.uncorrected();
+        own.wall_ms.saturating_sub(self.correct(own).wall_ms)
+    }
+
+    #[inline]
+    fn correct(&self, own: Now) -> Now {
         match self.cluster_time.map(|it| it.load(Ordering::Relaxed)) {
-            None | Some(NO_CLUSTER_TIME) => self.uncorrected(),
-            Some(time) => ClusterTime(time).correct(self.uncorrected()),
+            None | Some(NO_CLUSTER_TIME) => own,
+            Some(time) => ClusterTime(time).correct(own),
         }
     }
 
