@@ -13,14 +13,16 @@ import pytest
 
 from support import raw, wire
 from support.admin import create_topic
+from support.cgroups import confine
 from support.deadline import wait_until
 from support.harness import ChronikBroker
 from support.metrics import scrape
 from support.proc import memory_mib
+from support.serving import BrokerFactory
 
 pytestmark = pytest.mark.chronik_only
 
-# The default budget is 96 MiB; what the allocator keeps for later comes on top.
+# The budget of a small machine is 96 MiB; what the allocator keeps for later comes on top.
 RSS_BOUND_MIB = 150
 PARTITIONS = 4
 LARGE_BATCH_BYTES = 1_000_000
@@ -37,6 +39,19 @@ IDLE_CONNECTIONS = 5_000
 IDLE_CONNECTION_BOUND_BYTES = 4_096
 # What a well-behaved client may have to wait while others are stuck.
 PATIENCE_S = 30.0
+
+
+@pytest.fixture
+def start_broker(new_broker: BrokerFactory) -> BrokerFactory:
+    """On a small machine."""
+
+    def start(properties: dict[str, str] | None = None) -> ChronikBroker:
+        broker = new_broker(properties=properties)
+        confine(broker, None)
+        broker.start()
+        return broker
+
+    return start
 
 
 def held_bytes(broker: ChronikBroker) -> dict[str, int]:

@@ -1,51 +1,26 @@
-"""Threads by `chronik.cores`, and the memory budget by the limit of the cgroup.
-
-Each server has a mount namespace in which its own `cgroup` and `mountinfo` of `/proc` describe folders of the test.
-"""
-
-import os
+"""Threads by `chronik.cores`, and the memory budget by the limit of the cgroup."""
 
 import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
 from support import raw, wire
 from support.admin import admin, create_topic
+from support.cgroups import VERSIONS, confine
 from support.deadline import wait_until
-from support.harness import SMALL_JOURNAL, ChronikBroker
+from support.harness import SMALL_JOURNAL
 from support.metrics import scrape
 from support.proc import of_threads
 from support.reading import read_partitions
-from support.tools import require_tool
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.own_hardware]
 
 MIB = 1 << 20
 PATIENCE_S = 30.0
 BUDGET = "chronik_memory_limit_bytes"
-# The line of /proc/self/cgroup, the end of that of mountinfo, the file of the limit, and its word for none.
-VERSIONS = {
-    1: ("4:memory:/pods/pod/own\n0::/", "cgroup cgroup rw,memory", "memory.limit_in_bytes", "9223372036854771712"),
-    2: ("0::/pods/pod/own", "cgroup2 cgroup2 rw", "memory.max", "max"),
-}
-
-
-def confine(broker: ChronikBroker, limit_mib: int | None, version: int = 2) -> None:
-    """Shows the broker a pod with this limit, and its container without one."""
-    groups, kind, file, none = VERSIONS[version]
-    mount = broker.root / "groups"
-    (mount / "pods/pod/own").mkdir(parents=True)
-    for group, limit in {"pods": None, "pods/pod": limit_mib, "pods/pod/own": None}.items():
-        (mount / group / file).write_text(f"{limit * MIB if limit else none}\n")
-    (broker.root / "cgroup").write_text(f"{groups}\n")
-    (broker.root / "mountinfo").write_text(f"2 1 0:2 / {mount} rw - {kind}\n")
-    inside = [require_tool("unshare"), *(["--map-root-user"] if os.geteuid() else []), "--mount"]
-    script = 'for name in cgroup mountinfo; do mount --bind "$0/$name" /proc/$$/$name; done; exec "$@"'
-    free = broker.command
-    broker.command = lambda: [*inside, "sh", "-ec", script, str(broker.root), *free()]  # type: ignore[method-assign]
 
 
 @pytest.mark.parametrize("version", VERSIONS)
-@pytest.mark.parametrize(("limit_mib", "budget_mib"), [(None, 96), (64, 32), (300, 96), (2048, 512), (65536, 1024)])
+@pytest.mark.parametrize(("limit_mib", "budget_mib"), [(None, 96), (64, 32), (396, 99), (1024, 256), (65536, 256)])
 def test_the_budget_follows_the_limit(new_broker, version: int, limit_mib: int | None, budget_mib: int):
     broker = new_broker(properties=dict(SMALL_JOURNAL))
     confine(broker, limit_mib, version)

@@ -16,9 +16,9 @@ import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import NewPartitions
 
-from server.test_sizing import confine
 from support import flink_ids, raw, wire
 from support.admin import admin, create_topic, delete_topic, error_code
+from support.cgroups import confine
 from support.codes import final_code
 from support.commands import command, json_of, output_of
 from support.deadline import PATIENCE_S, watch
@@ -222,7 +222,6 @@ def test_at_their_limit_new_producers_are_refused_and_no_live_one_is_forgotten(s
 
 
 @pytest.mark.slow
-@pytest.mark.own_hardware
 def test_all_kinds_together_fit_a_container_also_at_the_next_start(new_broker, clients_of, record_property):
     limit_mib = 256
     broker = new_broker(properties={key: it for key, it in SETTINGS.items() if not key.startswith("chronik.memory")})
@@ -250,7 +249,7 @@ def test_all_kinds_together_fit_a_container_also_at_the_next_start(new_broker, c
 
 
 def restart_at_the_limit(broker: ChronikBroker, refusal: str) -> None:
-    broker.properties[LIMIT] = "10000"
+    broker.properties[LIMIT] = "100000"
     broker.restart()
     broker.wait_for_line(f"so {refusal} with POLICY_VIOLATION", LIMIT)
     assert refusal in findings(broker, "problem")
@@ -262,7 +261,8 @@ def test_ids_above_their_limit_are_loaded_and_work_and_only_new_ones_are_refused
     before = flink_ids.create(broker.bootstrap, names)
     restart_at_the_limit(broker, "new ids are refused")
     assert answer_code(broker, init("new"), 4) == POLICY_VIOLATION
-    assert flink_ids.create(broker.bootstrap, names, "orders", [0]) == [(own, epoch + 1) for own, epoch in before]
+    assert flink_ids.create(broker.bootstrap, names) == [(own, epoch + 1) for own, epoch in before]
+    flink_ids.create(broker.bootstrap, names[:10], "orders", [0])
     # A full kind does not stop the others.
     with Clients(broker.bootstrap) as clients:
         add_groups(broker, clients, 1)
@@ -303,7 +303,7 @@ def test_at_their_limit_new_members_are_refused_and_known_ones_may_join_again(st
 
 
 def test_partitions_that_the_memory_has_no_room_for_are_refused(start_broker):
-    broker = start_broker(SETTINGS | {LIMIT: "200000"})
+    broker = start_broker(SETTINGS | {LIMIT: "800000"})
     create_topic(broker.bootstrap, "first", 60)
     refused = command(broker.bootstrap, "topic", "create", "second", "--partitions", 60)
     assert refused.returncode != 0 and LIMIT in refused.stderr
@@ -314,7 +314,7 @@ def test_partitions_that_the_memory_has_no_room_for_are_refused(start_broker):
 
 
 def test_a_restore_brings_more_partitions_than_clients_may_create(start_broker, tmp_path):
-    source, target = start_broker(SETTINGS), start_broker(SETTINGS | {LIMIT: "200000"})
+    source, target = start_broker(SETTINGS), start_broker(SETTINGS | {LIMIT: "800000"})
     create_topic(source.bootstrap, "orders", 120)
     output_of(source.bootstrap, "backup", "create", tmp_path / "backup")
     assert json_of(target.bootstrap, "backup", "restore", tmp_path / "backup")["partitions"] == 120

@@ -19,9 +19,9 @@ def draw_from(seed: str | None) -> None:
     _chance = None if seed is None else random.Random(seed)
 
 
-def variables(properties: dict[str, str]) -> dict[str, str]:
-    """For the environment of a server with these settings."""
+def variables(decided: set[str]) -> dict[str, str]:
+    """For the environment of a server, apart from the keys that its test has decided."""
     if _chance is None:
         return {}
     drawn = {key: _chance.choice(values) for key, values in CHOICES.items()}
-    return {key.upper().replace(".", "_"): str(value) for key, value in drawn.items() if key not in properties}
+    return {key.upper().replace(".", "_"): str(value) for key, value in drawn.items() if key not in decided}

@@ -105,6 +105,8 @@ class Broker:
         self.properties = dict(properties or {})
         # For the environment of the process.
         self.variables: dict[str, str] = {}
+        # The keys of `hardware` that the server derives, although no property sets them.
+        self.undrawn: set[str] = set()
         self.port = free_port()
         self.process: subprocess.Popen | None = None
 
@@ -138,7 +140,7 @@ class Broker:
             self.process = subprocess.Popen(
                 command,
                 cwd=self.root,
-                env=environment | hardware.variables(self.properties) | self.variables,
+                env=environment | hardware.variables({*self.properties, *self.undrawn}) | self.variables,
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,

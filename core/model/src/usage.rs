@@ -10,8 +10,8 @@ pub const STATE_LIMIT_KEY: &str = "chronik.memory.state.bytes";
 pub const REPLICA_BYTES: usize = 2_000;
 /// Partitions may take one part in so many of the limit. The controller refuses them by their number alone.
 pub const PARTITIONS_SHARE: usize = 4;
-/// The last part in so many of the limit is only for kinds that have less than that. So leaked groups stop no transaction.
-const SMALL_KINDS_SHARE: usize = 8;
+/// Each kind can have one part in so many of the limit, whatever the others have. So leaked groups stop no transaction.
+const OWN_SHARE: usize = 16;
 /// Owners that are tracked for each kind. Small ones are dropped.
 const MAX_OWNERS: usize = 64;
 /// Names are cut to this length.
@@ -108,25 +108,19 @@ impl StateUsage {
     }
 
     /// Gives each kind what the others leave of [`STATE_LIMIT_KEY`], once they are counted. Groups and offsets grow together,
-    /// so they count as one kind, and divide its limit in proportion to their sizes.
+    /// so they count as one of four kinds, and divide its limit in proportion to their sizes.
     pub fn set_limit(&mut self, limit_bytes: usize) {
         use StateKind::{Groups, Members, Offsets, Partitions, Producers, TransactionalIds};
-        let small = limit_bytes / SMALL_KINDS_SHARE;
-        let bytes = [Producers, TransactionalIds, Members].map(|kind| self.of(kind).bytes);
-        let of_groups = self.of(Groups).bytes + self.of(Offsets).bytes;
-        // A kind has more than it may if the limit was lowered. The others do not pay for that.
-        let excess = |own_bytes: usize| own_bytes.saturating_sub(limit_bytes - small);
-        let total =
-            self.total_bytes() - excess(of_groups) - bytes.map(excess).iter().sum::<usize>();
+        let (total, own_share) = (self.total_bytes(), limit_bytes / OWN_SHARE);
         let left_for = |own_bytes: usize| {
-            let left = limit_bytes.saturating_sub(total - (own_bytes - excess(own_bytes)));
-            left.saturating_sub(small).max(left.min(small))
+            let others = total - own_bytes + 3 * own_share;
+            limit_bytes.saturating_sub(others).max(own_share)
         };
         for kind in [Producers, TransactionalIds, Members] {
             self.of(kind).limit_bytes = Some(left_for(self.of(kind).bytes));
         }
         self.of(Partitions).limit_bytes = Some(limit_bytes / PARTITIONS_SHARE);
-        let of_both = left_for(of_groups);
+        let of_both = left_for(self.of(Groups).bytes + self.of(Offsets).bytes);
         let [groups, offsets] = [Groups, Offsets].map(|kind| self.of(kind).bytes as u128 + 1);
         for (kind, bytes) in [(Groups, groups), (Offsets, offsets)] {
             let share = (of_both as u128 * bytes).div_ceil(groups + offsets);
@@ -234,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kinds_share_one_limit_whose_end_is_for_small_ones() {
+    fn the_kinds_share_one_limit_and_each_has_a_part_of_its_own() {
         use StateKind::{Members, Producers, TransactionalIds};
         let check = |bytes: [usize; 3], expected: [usize; 3]| {
             let (kinds, mut usage) = (
@@ -250,10 +244,9 @@ mod tests {
                 expected
             );
         };
-        check([0, 0, 0], [700, 700, 700]);
-        check([400, 300, 0], [400, 300, 100]);
-        check([700, 60, 0], [640, 100, 40]);
-        check([5_000, 0, 0], [700, 100, 100]);
+        check([0, 0, 0], [650, 650, 650]);
+        check([400, 200, 0], [450, 250, 50]);
+        check([5_000, 0, 0], [650, 50, 50]);
     }
 
     #[test]
