@@ -1,7 +1,9 @@
 """Readers of old records, on nodes with few and with many cores: followers stay small, and consumers delay nobody."""
 
 import contextlib
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka.admin import NewTopic
@@ -14,7 +16,6 @@ from support.filling import fetch_on, fetch_request, fill
 from support.metrics import scrape
 from support.nodes import Node
 from support.proc import io_bytes, memory_mib
-from support.threads import Working
 
 pytestmark = pytest.mark.chronik_only
 
@@ -68,15 +69,13 @@ def test_consumers_of_old_records_delay_neither_followers_nor_producers(cluster:
     cluster.wait_healed("new")
     shrinks, fetched = scrape(leader)[SHRINKS], [0] * (CONSUMERS - STALLED)
 
-    def consumer(number: int, connection: wire.Connection) -> Working:
-        offsets = dict.fromkeys(partitions, 0)
+    is_over = threading.Event()
 
-        def step() -> None:
-            if min(offsets.values()) == batches:
-                offsets.update(dict.fromkeys(partitions, 0))
-            fetched[number] += fetch_on(connection, "old", offsets, FETCH_BYTES)
-
-        return Working(step)
+    def consume(number: int, connection: wire.Connection) -> None:
+        while not is_over.is_set():
+            offsets = dict.fromkeys(partitions, 0)
+            while min(offsets.values()) < batches and not is_over.is_set():
+                fetched[number] += fetch_on(connection, "old", offsets, FETCH_BYTES)
 
     with contextlib.ExitStack() as stack:
         connect = lambda: stack.enter_context(wire.Connection(leader.port, PATIENCE_S))
@@ -84,10 +83,12 @@ def test_consumers_of_old_records_delay_neither_followers_nor_producers(cluster:
         alone = acknowledgements(producer, leader, 2)
         for _ in range(STALLED):
             connect().sock.sendall(fetch_request("old", dict.fromkeys(partitions, 0), FETCH_BYTES) * 4)
-        for number in range(len(fetched)):
-            stack.enter_context(consumer(number, connect()))
+        pool = stack.enter_context(ThreadPoolExecutor(len(fetched)))
+        stack.callback(is_over.set)
+        consumers = [pool.submit(consume, number, connect()) for number in range(len(fetched))]
         beside = acknowledgements(producer, leader, LOAD_S)
         wait_until("records for every consumer", PATIENCE_S, lambda: all(fetched))
+    assert not any(it.exception() for it in consumers)
     told = lambda times: f"median {times[len(times) // 2] * 1e3:.0f} ms, longest {times[-1] * 1e3:.0f} ms"
     read = f"{sum(fetched) / 1e6:.0f} MB read, peak {memory_mib(leader.pid):.0f} MiB"
     record_property(f"{cores} cores", f"acks=all alone: {told(alone)}; beside consumers: {told(beside)}; {read}")

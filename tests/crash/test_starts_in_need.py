@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from confluent_kafka import KafkaError
 
 from crash.filled import PROPERTIES, Filled, fill
 from crash.refusing import refusal
@@ -52,8 +53,8 @@ def test_a_server_starts_on_a_disk_without_a_free_byte_and_takes_deletions(on_ow
 @pytest.mark.slow
 def test_a_full_disk_has_room_for_a_large_checkpoint(tmp_path: Path):
     """It is larger than all that a server without producers keeps in reserve."""
-    producers, partitions = 52_000, 50
-    with broker_on(make_disk(tmp_path, 1 << 30), tmp_path / "broker", PROPERTIES) as broker:
+    producers, partitions, properties = 5_200, 500, {"chronik.journal.bytes": str(128 << 20)}
+    with broker_on(make_disk(tmp_path, 1 << 30), tmp_path / "broker", properties) as broker:
         broker.start()
         create_topic(broker.bootstrap, "idle", partitions)
         create_topic(broker.bootstrap, "to-delete")
@@ -62,7 +63,10 @@ def test_a_full_disk_has_room_for_a_large_checkpoint(tmp_path: Path):
                 batches = dict.fromkeys(range(partitions), raw.record_batch(b"", (producer, 0, 0)))
                 answer = raw.produced(connection.exchange(raw.produce_requests("idle", batches)))
                 assert set(answer.values()) == {(0, producer)}
-        produce_until(broker, "to-delete", refused=True, seconds=PATIENCE_S, value_bytes=50_000)
+            filling = raw.record_batch(bytes(900_000))
+            while not (error := raw.produce(connection, "to-delete", 0, filling)):
+                pass
+            assert error == KafkaError.KAFKA_STORAGE_ERROR
         for end in (broker.kill9, broker.stop):
             end()
             broker.start()

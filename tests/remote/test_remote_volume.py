@@ -25,6 +25,7 @@ from support.clusters import Cluster
 from support.deadline import Deadline
 from support.disks import make_disk
 from support.nodes import Node
+from support.proc import cpu_seconds
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 
@@ -60,13 +61,9 @@ class Run:
         print(f"{time.monotonic() - self.began:4.0f} s  {text}; disks {disks} MB; CPU-s: {cpu}", flush=True)
 
     def cpu_seconds(self) -> dict[str, float]:
-        def of_process(pid: int) -> float:
-            fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-            return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
         return {
-            "nodes": sum(of_process(node.pid) for node in self.cluster.running()),
-            "store": of_process(self.server.process.pid) if self.server.process.poll() is None else 0,
+            "nodes": sum(cpu_seconds(node.pid) for node in self.cluster.running()),
+            "store": cpu_seconds(self.server.process.pid) if self.server.process.poll() is None else 0,
             "ended processes": sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2]),
             "client": sum(resource.getrusage(resource.RUSAGE_SELF)[:2]),
         }

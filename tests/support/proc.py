@@ -1,5 +1,6 @@
 """What the kernel says about a process and its threads."""
 
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -21,3 +22,9 @@ def memory_mib(pid: int, field: str = "VmHWM") -> float:
 def io_bytes(pid: int, field: str) -> int:
     """What a process has read (rchar) or written (wchar), from the page cache too. `recv` and `send` do not count."""
     return int(Path(f"/proc/{pid}/io").read_text().partition(f"{field}:")[2].split()[0])
+
+
+def cpu_seconds(pid: int) -> float:
+    """Of all threads, also those that have ended."""
+    user, system = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:13]
+    return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
