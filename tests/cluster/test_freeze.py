@@ -94,8 +94,7 @@ def test_a_follower_that_stops_fetching_is_not_counted_on_while_the_isr_has_it(c
     (partition,) = cluster.wait_healed("t")
     leader, follower, last = map(cluster.node, partition.replicas)
     with ExitStack() as stack:
-        for place in range(len(threads(last, "fetcher"))):
-            stack.enter_context(frozen(last, "fetcher", place))
+        stack.enter_context(frozen(last, "fetcher"))
         leader.run("produce", "t", "record", "--acks", "1")
         status = wait_status(leader, "the lag", lambda it: "lagging" in reasons(row(it, last.node_id)["healed"]))
         assert "too-few-in-sync" in reasons(row(status, follower.node_id)["safe_to_stop"])

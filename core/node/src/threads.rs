@@ -1,9 +1,11 @@
-//! How many machines of each kind a node runs on its cores.
+//! How many machines of each kind a node runs on its cores. `docs/operate/sizing.md` has what these numbers can carry.
 
-/// Each event loop makes the batches of the others smaller. This many carry more than a network card does.
-const MOST_FRONTENDS: usize = 8;
-/// A shard only divides a lock, and each one has its own rounds of replication with every leader.
-const MOST_SHARDS: usize = 4;
+/// Each event loop makes the batches of the others smaller, and so adds CPU for each request.
+const MOST_CORES: usize = 8;
+/// A shard only divides a lock, and each one fills blocks of its own in a commit of the journal.
+const MOST_SHARDS: usize = 2;
+/// A node of a cluster leaves a core each to its fetcher and its journal.
+const REPLICATION_CORES: usize = 2;
 
 /// The numbers of a node's frontends and shards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,14 +17,18 @@ pub struct Threads {
 }
 
 impl Threads {
-    /// For `chronik.cores`. A node of a cluster leaves one core to its fetchers and its journal.
+    /// For `chronik.cores`. A node of a cluster has one shard: a second would double its rounds of replication.
     #[must_use]
     pub fn of(cores: usize, is_in_cluster: bool) -> Self {
-        let cores = cores.saturating_sub(usize::from(is_in_cluster)).max(1);
-        let count = |most: usize| u16::try_from(cores.min(most)).expect("the limits are small");
+        let cores = cores.min(MOST_CORES);
+        let (frontends, shards) = match is_in_cluster {
+            true => (cores.saturating_sub(REPLICATION_CORES), 1),
+            false => (cores, cores.min(MOST_SHARDS)),
+        };
+        let count = |it: usize| u16::try_from(it.max(1)).expect("the limits are small");
         Self {
-            frontends: count(MOST_FRONTENDS),
-            shards: count(MOST_SHARDS),
+            frontends: count(frontends),
+            shards: count(shards),
         }
     }
 }

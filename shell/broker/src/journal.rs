@@ -3,7 +3,7 @@
 //! commits to writers, and begins the next one when [`Underway`] says so.
 //!
 //! While the thread waits, an event loop may take its place: for a few records, waking the thread and
-//! being woken by it would take as long as the write. While commits [linger](Linger), the fetchers take its place.
+//! being woken by it would take as long as the write. While commits [linger](Linger), the fetcher takes its place.
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
@@ -443,9 +443,9 @@ impl Journal {
         Ok(())
     }
 
-    /// Leaves the next commit to the fetchers, if [`Linger`] expects batches of other leaders. Returns whether it does.
+    /// Leaves the next commit to the fetcher, if [`Linger`] expects batches of other leaders. Returns whether it does.
     fn start_linger(&self, now: Mono) -> bool {
-        let Some(fetcher) = self.hub.links().and_then(|it| it.fetchers.first()) else {
+        let Some(fetcher) = self.hub.links().map(|it| &it.fetcher) else {
             return false;
         };
         let is_free = self.underway.is_empty() && !self.needs_own_thread();

@@ -1,6 +1,6 @@
 //! Connections to other nodes: the sockets of a [`Peers`] machine.
 //!
-//! The [`control`] thread has the links of the quorum, and each [`fetcher`] has those of its shards. So a heartbeat never
+//! The [`control`] thread has the links of the quorum, and the [`fetcher`] has those of the shards. So a heartbeat never
 //! waits behind records.
 
 pub(crate) mod connection;

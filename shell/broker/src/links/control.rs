@@ -143,7 +143,7 @@ impl Control {
             match message {
                 Message::Quorum(input) => self.step(input),
                 Message::Peers(PeersInput::Roster(roster)) => {
-                    for fetcher in self.hub.links().into_iter().flat_map(|it| &it.fetchers) {
+                    if let Some(fetcher) = self.hub.links().map(|it| &it.fetcher) {
                         fetcher
                             .inbox
                             .send([LinksMessage::Peers(PeersInput::Roster(roster.clone()))]);

@@ -1,8 +1,8 @@
-//! A thread that fetches from leaders for some of the shards, and carries their calls for transactions.
+//! The thread that fetches from leaders for the shards, and carries their calls for transactions.
 //!
 //! It reads a leader's answer, steps the shard with it, commits the journal if the disk is quick, and sends the shard's
 //! next Fetch. On a quick disk a follower thus acknowledges a batch without waking another thread. While commits linger
-//! (rule J25), fetchers make all of them.
+//! (rule J25), it makes all of them.
 
 use std::sync::Arc;
 
@@ -12,18 +12,15 @@ use mio::Events;
 
 use super::{EVENTS_PER_TURN, Links};
 
-/// Shards that share a fetcher. Their batches share its commits, and it copies far more than they can store.
-pub(crate) const SHARDS_PER_FETCHER: usize = 4;
-
 /// Runs until the process ends.
-pub(crate) fn run(index: usize, mut links: Links) -> ! {
+pub(crate) fn run(mut links: Links) -> ! {
     let hub = Arc::clone(&links.hub);
     let mut events = Events::with_capacity(EVENTS_PER_TURN);
     let _watched = links
         .handle
         .inbox
         .beat
-        .watch_as(format!("fetcher-{index}"), Role::Vital);
+        .watch_as("fetcher-0".to_owned(), Role::Vital);
     loop {
         let deadline = hub.journal.linger().deadline();
         links.turn(&mut events, deadline);

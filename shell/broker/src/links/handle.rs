@@ -7,7 +7,6 @@ use std::sync::Arc;
 use chronik_metrics::LinkCounters;
 use chronik_node::{PeersInput, QuorumInput};
 
-use super::fetcher::SHARDS_PER_FETCHER;
 use crate::inbox::Inbox;
 
 /// What other threads hand to a thread with links.
@@ -19,7 +18,7 @@ pub(crate) enum LinksMessage {
     Quorum(QuorumInput),
     /// The addresses of a host are known.
     Found(String, io::Result<Vec<IpAddr>>),
-    /// A commit lingers, so a fetcher has a new deadline.
+    /// A commit lingers, so the fetcher has a new deadline.
     Linger,
     /// Close listeners and connections for good: to other nodes this one is dead.
     Close,
@@ -34,31 +33,29 @@ pub(crate) struct LinksHandle {
     pub(crate) counters: LinkCounters,
 }
 
-/// All threads with links.
+/// Both threads with links.
 #[derive(Debug)]
 pub(crate) struct LinkThreads {
     pub(crate) control: Arc<LinksHandle>,
-    pub(crate) fetchers: Vec<Arc<LinksHandle>>,
+    pub(crate) fetcher: Arc<LinksHandle>,
 }
 
 impl LinkThreads {
-    /// A Fetch or a call goes to the fetcher of its shard, everything else to the control thread.
+    /// A Fetch or a call goes to the fetcher, everything else to the control thread.
     pub(crate) fn send(&self, input: PeersInput) {
-        let thread =
-            if let PeersInput::Fetch { shard, .. } | PeersInput::Call { shard, .. } = &input {
-                let fetcher = self.fetchers.get(usize::from(shard.0) / SHARDS_PER_FETCHER);
-                fetcher.expect("every shard has a fetcher")
-            } else {
-                &self.control
-            };
+        let thread = match matches!(input, PeersInput::Fetch { .. } | PeersInput::Call { .. }) {
+            true => &self.fetcher,
+            false => &self.control,
+        };
         thread.inbox.send([LinksMessage::Peers(input)]);
     }
 
     /// Tells every thread, and returns their number.
     pub(crate) fn tell_all(&self, message: impl Fn() -> LinksMessage) -> usize {
-        for thread in self.fetchers.iter().chain([&self.control]) {
+        let threads = [&self.fetcher, &self.control];
+        for thread in threads {
             thread.inbox.send([message()]);
         }
-        self.fetchers.len() + 1
+        threads.len()
     }
 }

@@ -14,7 +14,7 @@ use super::process::{Process, spawn};
 use super::{Failure, listeners};
 use crate::hub::Hub;
 use crate::links::control::{self, Control};
-use crate::links::fetcher::{self, SHARDS_PER_FETCHER};
+use crate::links::fetcher;
 use crate::links::login::LinkLogins;
 use crate::links::{LinkThreads, Links, NodeRights};
 
@@ -55,23 +55,17 @@ pub(super) fn start(
         );
         links.map_err(|error| Failure::new(Failure::RUNTIME, format!("links: {error}")))
     };
-    let fetchers = (0..hub.shard_count().div_ceil(SHARDS_PER_FETCHER))
-        .map(|_| {
-            links(
-                Peers::new(peers.config().clone()),
-                Vec::new(),
-                Place::Brokers,
-            )
-        })
-        .collect::<Result<Vec<_>, _>>()?;
+    let fetcher = links(
+        Peers::new(peers.config().clone()),
+        Vec::new(),
+        Place::Brokers,
+    )?;
     let control = links(peers, sockets, Place::Quorum)?;
     hub.set_links(LinkThreads {
         control: control.handle(),
-        fetchers: fetchers.iter().map(Links::handle).collect(),
+        fetcher: fetcher.handle(),
     });
-    for (index, links) in fetchers.into_iter().enumerate() {
-        spawn("fetcher", move || fetcher::run(index, links))?;
-    }
+    spawn("fetcher", move || fetcher::run(fetcher))?;
     let (to_apply, messages) = channel();
     let hub = Arc::clone(hub);
     spawn("apply", move || control::apply(&hub, messages))?;

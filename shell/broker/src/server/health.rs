@@ -79,7 +79,7 @@ pub(super) fn store_sampler(
         let compactions = shards().map(|shard| shard.store().compaction_stats());
         let dirt = shards().map(|shard| shard.store().max_dirty_percent());
         let view = hub.view();
-        let fetchers = hub.links().into_iter().flat_map(|links| &links.fetchers);
+        let fetcher = hub.links().map(|links| &links.fetcher);
         let mut gauges = ShardGauges::default();
         shards().for_each(|shard| shard.add_gauges(hub.clock.mono(), &mut gauges));
         let mut transactions = TransactionGauges::default();
@@ -123,7 +123,7 @@ pub(super) fn store_sampler(
                 .links()
                 .map(|links| links.control.counters.sample())
                 .unwrap_or_default(),
-            replica_bytes_in: fetchers.map(|one| one.counters.sample().bytes_in).sum(),
+            replica_bytes_in: fetcher.map_or(0, |it| it.counters.sample().bytes_in),
         };
         hub.services
             .all()

@@ -99,8 +99,11 @@ impl Hardware {
 
     /// The small budgets are to the batches of simulated clients what a real budget is to real ones, or less.
     pub(crate) fn draw(rng: &mut Rng, is_in_cluster: bool) -> Self {
+        let mut threads = Threads::of(pick(rng, &[1, 2, 3, 8, 32]), is_in_cluster);
+        // No machine may depend on how few shards a server starts.
+        threads.shards += pick(rng, &[0, 0, 1, 2]);
         Self {
-            threads: Threads::of(pick(rng, &[1, 2, 3, 8, 32]), is_in_cluster),
+            threads,
             memory_bytes: pick(rng, &[32 << 10, 128 << 10, 1 << 20, Self::ROOMY_BYTES]),
         }
     }
