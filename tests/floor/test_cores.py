@@ -38,9 +38,7 @@ LOADS = {
     "replicated, one producer": Load(3, 60_000, "-c 64 --partitions 10"),
     "replicated, few in flight": Load(3, 15_000, "--acks 1 -c 10 --partitions 3"),
     "replicated, small requests": Load(3, 100_000, "--driver native -c 128 --partitions 12"),
-    "replicated, large batches": Load(
-        3, 200_000, LARGE
-    ),
+    "replicated, large batches": Load(3, 200_000, LARGE),
 }
 
 
