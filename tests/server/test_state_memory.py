@@ -31,7 +31,7 @@ pytestmark = pytest.mark.chronik_only
 SCALE = float(os.environ.get("CHRONIK_STATE_SCALE", "1"))
 MIB = 1 << 20
 LIMIT = "chronik.memory.state.bytes"
-POLICY_VIOLATION = 44
+NOT_ENOUGH_REPLICAS, POLICY_VIOLATION = 19, 44
 PARTITIONS = 50
 KAFKA_PRODUCER_BYTES = 170
 # After this time without a request, a server has made its last count.
@@ -214,8 +214,8 @@ def test_at_their_limit_new_producers_are_refused_and_no_live_one_is_forgotten(s
                 code for code, _ in raw.produced(connection.exchange(raw.produce_requests("wide", batches))).values()
             }
 
-        while (codes := codes_of_a_new_one()) != {POLICY_VIOLATION}:
-            assert codes <= {0, POLICY_VIOLATION} and state_of(broker, "producers", "bytes") < 10 * MIB
+        while (codes := codes_of_a_new_one()) != {NOT_ENOUGH_REPLICAS}:
+            assert codes <= {0, NOT_ENOUGH_REPLICAS} and state_of(broker, "producers", "bytes") < 10 * MIB
         broker.wait_for_line("wide", "new producers are refused")
         assert "new producers are refused" in findings(broker, "problem")
         assert [answer_to(number) for number in range(live)] == [(0, number) for number in range(live)]

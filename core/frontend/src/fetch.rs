@@ -476,7 +476,10 @@ impl Frontend {
                 kept.push((wanted, found));
             }
         }
-        drop(session);
+        if let Some((mut session, (first, _))) = session.zip(kept.iter().find(|it| it.1.bytes > 0))
+        {
+            session.note_first(first);
+        }
         let same_topic = |one: &(Wanted, FetchedPart), other: &(Wanted, FetchedPart)| {
             one.0.topic == other.0.topic
         };

@@ -63,8 +63,8 @@ pub const fn of_question(answer: ErrorCode) -> ErrorCode {
     }
 }
 
-/// The code and the words for a refused batch in a version of Produce. Producers do not know the codes of coordinators. They
-/// repeat a batch after NOT_ENOUGH_REPLICAS, without asking for metadata first.
+/// The code and the words for a refused batch in a version of Produce. Producers do not know the codes of coordinators and
+/// quotas. They repeat a batch after NOT_ENOUGH_REPLICAS, without asking for metadata first.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "every version has the other codes"
@@ -82,6 +82,10 @@ pub const fn for_producer(error: ErrorCode, version: i16) -> (ErrorCode, Option<
         ErrorCode::ConcurrentTransactions if version < JOINING_VERSION => (
             ErrorCode::NotEnoughReplicas,
             Some("the producer's last transaction is still ending: try again"),
+        ),
+        ErrorCode::ThrottlingQuotaExceeded => (
+            ErrorCode::NotEnoughReplicas,
+            Some("no memory for more producers: raise chronik.memory.state.bytes"),
         ),
         ErrorCode::TransactionAbortable if version < ABORTABLE_VERSION => {
             (ErrorCode::InvalidTxnState, Some(NOT_ADDED))

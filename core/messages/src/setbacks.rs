@@ -96,6 +96,7 @@ impl Setback {
                 | ErrorCode::RequestTimedOut
                 | ErrorCode::CoordinatorNotAvailable
                 | ErrorCode::ConcurrentTransactions
+                | ErrorCode::ThrottlingQuotaExceeded
         );
         passes.then(|| Self {
             stream,

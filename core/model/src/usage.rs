@@ -10,8 +10,10 @@ pub const STATE_LIMIT_KEY: &str = "chronik.memory.state.bytes";
 pub const REPLICA_BYTES: usize = 2_000;
 /// Partitions may take one part in so many of the limit. The controller refuses them by their number alone.
 pub const PARTITIONS_SHARE: usize = 4;
-/// Each kind can have one part in so many of the limit, whatever the others have. So leaked groups stop no transaction.
+/// Each kind can have one part in so many of the limit, whatever the others have.
 const OWN_SHARE: usize = 16;
+/// The largest kind leaves one part in so many of the limit free. So a kind that leaks is refused before the others.
+const SPARE_SHARE: usize = 4;
 /// Owners that are tracked for each kind. Small ones are dropped.
 const MAX_OWNERS: usize = 64;
 /// Names are cut to this length.
@@ -112,15 +114,19 @@ impl StateUsage {
     pub fn set_limit(&mut self, limit_bytes: usize) {
         use StateKind::{Groups, Members, Offsets, Partitions, Producers, TransactionalIds};
         let (total, own_share) = (self.total_bytes(), limit_bytes / OWN_SHARE);
+        let both_bytes = self.of(Groups).bytes + self.of(Offsets).bytes;
+        let sizes = [Producers, TransactionalIds, Members].map(|kind| self.of(kind).bytes);
+        let largest = sizes.into_iter().fold(both_bytes, usize::max);
         let left_for = |own_bytes: usize| {
-            let others = total - own_bytes + 3 * own_share;
-            limit_bytes.saturating_sub(others).max(own_share)
+            let spare = usize::from(own_bytes == largest) * (limit_bytes / SPARE_SHARE);
+            let left = limit_bytes.saturating_sub(total - own_bytes + spare);
+            left.max(own_share)
         };
         for kind in [Producers, TransactionalIds, Members] {
             self.of(kind).limit_bytes = Some(left_for(self.of(kind).bytes));
         }
         self.of(Partitions).limit_bytes = Some(limit_bytes / PARTITIONS_SHARE);
-        let of_both = left_for(self.of(Groups).bytes + self.of(Offsets).bytes);
+        let of_both = left_for(both_bytes);
         let [groups, offsets] = [Groups, Offsets].map(|kind| self.of(kind).bytes as u128 + 1);
         for (kind, bytes) in [(Groups, groups), (Offsets, offsets)] {
             let share = (of_both as u128 * bytes).div_ceil(groups + offsets);
@@ -228,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kinds_share_one_limit_and_each_has_a_part_of_its_own() {
+    fn the_kinds_share_one_limit_and_the_largest_is_full_first() {
         use StateKind::{Members, Producers, TransactionalIds};
         let check = |bytes: [usize; 3], expected: [usize; 3]| {
             let (kinds, mut usage) = (
@@ -244,9 +250,9 @@ mod tests {
                 expected
             );
         };
-        check([0, 0, 0], [650, 650, 650]);
-        check([400, 200, 0], [450, 250, 50]);
-        check([5_000, 0, 0], [650, 50, 50]);
+        check([0, 0, 0], [600, 600, 600]);
+        check([400, 200, 0], [400, 400, 200]);
+        check([5_000, 0, 0], [600, 50, 50]);
     }
 
     #[test]

@@ -86,10 +86,15 @@ impl Shard {
             fetched.more = part.log_start < fetched.log_start;
         }
         let bound = isolated(fetch, fetched, bound);
-        let has_read_all = fetched.error.is_none() && part.offset >= bound;
-        if self.replicas.led(slot).has_resigned && follower.is_none() && has_read_all {
-            // If there is more, another replica has it (rule L3).
-            (fetched.error, fetched.diverging) = (ErrorCode::NotLeaderOrFollower, None);
+        let replicas = &self.replicas;
+        if replicas.led(slot).has_resigned && follower.is_none() && fetched.error.is_none() {
+            let would_hang =
+                replicas.store.is_hanging() && part.offset < replicas.held_log(slot).tail_start();
+            if part.offset >= bound || would_hang {
+                // If there is more, another replica has it (rule L3).
+                (fetched.error, fetched.diverging) = (ErrorCode::NotLeaderOrFollower, None);
+                return part.offset;
+            }
         }
         bound
     }

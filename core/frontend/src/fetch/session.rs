@@ -134,7 +134,7 @@ pub(super) struct Session {
     next_epoch: i32,
     parts: Vec<Known>,
     places: FxHashMap<(TopicKey, i32), usize>,
-    /// Where the next answer begins, so that no partition starves behind busy ones.
+    /// The next answer begins behind this place, so that no partition starves behind busy ones.
     turn: usize,
 }
 
@@ -178,6 +178,12 @@ impl Session {
         }
         wanted.iter_mut().for_each(|it| it.resolve(image));
         wanted
+    }
+
+    /// This partition has had the first records of an answer. So the partitions that have a backlog take turns in that.
+    pub(super) fn note_first(&mut self, wanted: &Wanted) {
+        let place = self.places.get(&(wanted.topic.clone(), wanted.index.0));
+        self.turn = place.copied().unwrap_or(self.turn);
     }
 
     /// Notes what a partition is answered with; true when that is news to the client.
@@ -293,4 +299,29 @@ pub(super) fn named(fetch: &FetchRequest<'_>, image: &MetadataImage) -> Vec<Want
         }
     }
     wanted
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_with_a_backlog_take_turns_among_many_idle_ones() {
+        let partition = |index| {
+            let (topic_id, partition) = (TopicId::ZERO, PartitionIndex(index));
+            Wanted::answered(TopicPartition {
+                topic_id,
+                partition,
+            })
+        };
+        let mut session = Session::new(true);
+        session.fill(&Vec::from_iter((0..500).map(partition)));
+        let served = [(); 4].map(|()| {
+            let wanted = session.wanted(&MetadataImage::default());
+            let first = wanted.iter().find(|it| (100..103).contains(&it.index.0));
+            session.note_first(first.unwrap());
+            first.unwrap().index.0
+        });
+        assert_eq!(served, [100, 101, 102, 100]);
+    }
 }

@@ -24,7 +24,7 @@ config_keys! { PROCESS:
     "catalog.listener" String [] ANY, ReadOnly Honoured
         "Address for the Iceberg REST catalog of the tables, as host:port. If it is unset, there is no catalog port.";
     "chronik.cores" Int ["0"] between(0, 1024), ReadOnly Honoured
-        "Cores for which the server starts threads: up to 8 event loops and 4 shards. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
+        "Cores for which the server starts threads: up to 8 event loops, or 6 in a cluster. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
     "chronik.disk.threads" Int ["8"] between(1, 256), ReadOnly Honoured
         "Most disk threads for each of: writes that producers wait for, reads for followers, and reads for consumers. Background syncs get a quarter as many. Threads start only while the others are busy.";
     "chronik.memory.state.bytes" Long ["0"] at_least(0), ReadOnly Honoured

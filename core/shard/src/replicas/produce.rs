@@ -153,7 +153,7 @@ impl Replicas {
                 });
             }
             if self.refuses_new_producers && log.producers.epoch(sequenced.producer_id).is_none() {
-                return Err(ErrorCode::PolicyViolation);
+                return Err(ErrorCode::ThrottlingQuotaExceeded);
             }
             if (!self.setbacks.is_empty() || led.is_new(now.mono))
                 && let Some(error) = self.cause_of_hidden_gap(now, slot, part)

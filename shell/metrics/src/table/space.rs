@@ -86,7 +86,7 @@ pub(super) const SPACE: &[Family] = &[
     ),
     gauges(
         "chronik_state_limit_bytes",
-        "Limit of that memory; groups and offsets share one",
+        "Limit of that memory: what the other kinds leave",
         &["kind"],
         |s, out| put_state(s, out, |it| it.limit_bytes),
     ),

@@ -11,6 +11,7 @@ mod features;
 mod forwarding;
 mod groups;
 mod heirs;
+mod intake;
 mod listeners;
 mod logins;
 mod markers;

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use chronik_controller::{BrokerWish, Cause};
+use chronik_memory::Memory;
 use chronik_messages::{ConnectionId, FrontendId, FrontendInput};
 use chronik_model::Mono;
 
@@ -36,6 +37,10 @@ pub(super) fn metadata() -> FrontendInput {
 }
 
 fn connected(cluster: &Cluster) -> Frontend {
+    connected_with(cluster, Memory::unlimited())
+}
+
+pub(super) fn connected_with(cluster: &Cluster, memory: Arc<Memory>) -> Frontend {
     let config = FrontendConfig {
         id: FrontendId(0),
         shard_count: 1,
@@ -43,7 +48,7 @@ fn connected(cluster: &Cluster) -> Frontend {
         max_pipelined: 8,
         seed: 1,
         loggers: Arc::default(),
-        memory: chronik_memory::Memory::unlimited(),
+        memory,
         sessions: Arc::default(),
     };
     let mut frontend = Frontend::new(config, Arc::clone(&cluster.view));
