@@ -40,6 +40,8 @@ pub(crate) struct Intake {
     reads: VecDeque<Ticket>,
     /// Connections that are not read before the next check. See [`Connection::is_resting`].
     resting: Vec<ConnectionId>,
+    /// The Fetch in `reads` whose lists the node has no room for. See [`Intake::lets_unlisted_wait`].
+    unlisted: Option<Ticket>,
     check_at: Option<Mono>,
 }
 
@@ -81,6 +83,12 @@ impl Intake {
     pub(crate) fn wait_to_read(&mut self, now: Mono, ticket: Ticket) {
         self.reads.push_back(ticket);
         self.check_soon(now);
+    }
+
+    /// Whether a Fetch may wait for memory although the node has no room for its lists. One may at a time, and the next one
+    /// after a check. Rests end at a check in the order in which they began, so such Fetches take turns.
+    pub(crate) fn lets_unlisted_wait(&mut self, ticket: Ticket) -> bool {
+        *self.unlisted.get_or_insert(ticket) == ticket
     }
 
     /// Reads no more of a connection before the next check.
@@ -232,6 +240,7 @@ impl Frontend {
         }
         // Nobody wakes a frontend whose waiters have all been closed.
         self.look_at_memory(now, out);
+        (self.intake.unlisted).take_if(|ticket| !self.intake.reads.contains(ticket));
         if self.intake.has_waiters() {
             self.intake.check_soon(now.mono);
             if !mutant!(StalledKeepMemory) {

@@ -179,7 +179,8 @@ impl Frontend {
             if !slot.found.iter().flatten().any(|part| part.needs_room) {
                 return true;
             }
-            if slot.lists.is_none() && self.env.config.memory.is_waited_in(Line::Reads) {
+            let would_wait = self.env.config.memory.is_waited_in(Line::Reads);
+            if slot.lists.is_none() && would_wait && !self.intake.lets_unlisted_wait(ticket) {
                 return true;
             }
             slot.drop_records();

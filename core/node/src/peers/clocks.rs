@@ -15,6 +15,8 @@ const STEP_MS: u64 = 2_000;
 const LONGEST_ROUND_TRIP: Duration = Duration::from_secs(1);
 /// What a node has said counts for this long.
 const VALID_FOR: Duration = Duration::from_secs(10);
+/// 2026-01-01, in ms since 1970. A clock that shows less was reset, as after a power cut without a battery.
+const EARLIEST_PLAUSIBLE_MS: i64 = 1_767_225_600_000;
 
 /// What a node says of the time, in ms since 1970.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,8 +86,8 @@ impl Clocks {
                 .filter_map(|it| it.agreed)
                 .min_by_key(|it| it.0)
         };
-        // Where nobody knows which clock is right, the earliest one deletes nothing too soon.
-        let earliest = || all().min_by_key(|it| it.0);
+        // Where nobody knows which clock is right, the earliest one expires the fewest records.
+        let earliest = || all().min_by_key(|it| (it.at(now.mono) < EARLIEST_PLAUSIBLE_MS, it.0));
         let time = self.agreed.or_else(of_others).or_else(earliest)?;
         let is_news = self
             .told
@@ -151,6 +153,15 @@ mod tests {
         assert_eq!(check(0, &[(30, None)]), 0);
         assert_eq!(check(0, &[(-30, Some(0))]), 0);
         assert_eq!(check(-30, &[(0, Some(0))]), 30);
+    }
+
+    #[test]
+    fn s6_a_clock_that_was_reset_is_not_the_earliest() {
+        let today = EARLIEST_PLAUSIBLE_MS / DAY_MS + 400;
+        let check = |own, other| review(&mut Clocks::default(), 0, own, &[(other, None)]);
+        assert_eq!(check(today, 0), 0);
+        assert_eq!(check(0, today), today);
+        assert_eq!(check(today + 30, today), -30);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! A share-partition asks its log as a client would, by Fetch and ListOffsets. So it reads the tail, the disk and the bucket
 //! under the same rules. The answers are addressed to a frontend that does not exist, and are taken before the step ends.
 
+use chronik_memory::{Kind, Lease};
 use chronik_messages::{
     ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket, Piece, ShardReply,
     Ticket,
@@ -19,7 +20,7 @@ pub(crate) const OWN_FRONTEND: FrontendId = FrontendId(0x3fff);
 const READ_BYTES_PER_RECORD: usize = 2 << 10;
 const LEAST_READ_BYTES: usize = 64 << 10;
 const MOST_READ_BYTES: usize = 1 << 20;
-/// The pause before the remote machine is asked again for records that it loads.
+/// The pause before a read is tried again that has found no memory, or whose records the remote machine loads.
 const LOADING_REST_MS: i64 = 20;
 /// The pause after a question that has failed or found nothing.
 pub(super) const REST_MS: i64 = 100;
@@ -32,6 +33,8 @@ pub(super) struct Question {
     read: (Offset, bool),
     /// It reads for dead letters, beside the question for members.
     is_for_letters: bool,
+    /// Keeps memory free for a read that waits for the disk.
+    room: Option<Lease>,
 }
 
 impl Shares {
@@ -52,6 +55,11 @@ impl Shares {
         records: u32,
         cx: &mut ShareContext<'_>,
     ) {
+        if self.must_wait_to_read(key.partition, from, cx) {
+            let (until, error) = (cx.now.mono.plus_ms(LOADING_REST_MS), ErrorCode::None);
+            self.touch(key).expect("it is open").rest = Some(Rest { until, error });
+            return;
+        }
         let machine = self.hosted.get(key).and_then(|it| it.open());
         let is_committed = machine.expect("it is open").config().read_committed;
         let max_bytes = (records as usize).saturating_mul(READ_BYTES_PER_RECORD);
@@ -96,6 +104,24 @@ impl Shares {
         let first = cx.out.replies.len();
         cx.fetch(&fetch);
         self.take_own_answers(first, cx);
+        if let Some(question) = self.questions.get_mut(&ticket.request) {
+            let memory = cx.replicas.store.memory().node();
+            question.room = Some(memory.take(Kind::ReservedForReads, max_bytes));
+        }
+    }
+
+    /// Whether the records are on disk only, and the reads that are under way have all the memory that they may.
+    fn must_wait_to_read(
+        &self,
+        partition: TopicPartition,
+        from: Offset,
+        cx: &ShareContext<'_>,
+    ) -> bool {
+        let rooms = self.questions.values().filter_map(|it| it.room.as_ref());
+        let (replicas, reserved) = (&*cx.replicas, rooms.map(Lease::bytes).sum::<u64>());
+        let slot = replicas.led_slot(partition);
+        reserved >= replicas.store.memory().node().slack()
+            && slot.is_some_and(|slot| from < replicas.held_log(slot).tail_start())
     }
 
     /// Takes the answers for the shard itself out of the replies from the place `first` on.
@@ -147,6 +173,7 @@ impl Shares {
                 key,
                 read,
                 is_for_letters,
+                room: None,
             },
         );
         Ticket {

@@ -249,7 +249,7 @@ impl LogStore {
         result: Result<DiskData, DiskError>,
     ) {
         let is_full = |error: &DiskError| error.kind == DiskErrorKind::Full;
-        let result = self.fail_if_removed(slot, log_id, result);
+        let result = self.fail_if_removed(slot, log_id, extent, result);
         if let Err(error) = result
             && !(is_full(&error) && mutant!(FullDiskIgnored))
         {
@@ -308,17 +308,21 @@ impl LogStore {
         &mut self,
         slot: LogSlot,
         log_id: LogId,
+        extent: Extent,
         result: Result<DiskData, DiskError>,
     ) -> Result<DiskData, DiskError> {
-        match (result, self.same_log(slot, log_id)) {
-            (Err(error), Some(log))
-                if error.kind == DiskErrorKind::NotFound && log_id != LogId::METADATA =>
-            {
-                log.failed
-                    .get_or_insert_with(|| format!("its files were removed or moved: {error}"));
+        match result {
+            Err(error) if error.kind == DiskErrorKind::NotFound && log_id != LogId::METADATA => {
+                // An urgent write stands in no queue, so the log's own deletion or truncation can overtake it.
+                if let Some(log) = self.same_log(slot, log_id)
+                    && log.surviving_end(extent.generation, extent.end) > extent.segment
+                {
+                    log.failed
+                        .get_or_insert_with(|| format!("its files were removed or moved: {error}"));
+                }
                 Ok(DiskData::Done)
             }
-            (result, _) => result,
+            result => result,
         }
     }
 
@@ -397,7 +401,7 @@ impl LogStore {
         extent: Extent,
         result: Result<DiskData, DiskError>,
     ) {
-        if let Err(error) = self.fail_if_removed(slot, log_id, result) {
+        if let Err(error) = self.fail_if_removed(slot, log_id, extent, result) {
             if mutant!(FailedSyncRetried) {
                 return self.sync_segments(slot);
             }

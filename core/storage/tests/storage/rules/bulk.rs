@@ -2,7 +2,9 @@
 
 use chronik_model::{LogId, Offset};
 use chronik_sim_disk::Crash;
+use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::log::LogConfig;
+use chronik_storage::request::{DiskDone, DiskOp};
 
 use super::{BULK_BYTES, DURABLE, JOURNALED_BATCH_BYTES, LAZY, Story, start};
 
@@ -67,6 +69,24 @@ chronik_model::killed_by!(
     BulkWaitsInBackground,
     j28_a_commit_in_bulk_hurries_what_a_trim_has_asked_of_its_log
 );
+
+#[test]
+fn a_write_that_the_deletion_of_its_log_has_overtaken_is_no_fault_of_the_disk() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    story.append(id, JOURNALED_BATCH_BYTES + 1);
+    story.shell.store.end_turn();
+    let write = story.shell.store.take_requests().swap_remove(0);
+    assert!(matches!(write.op, DiskOp::Write { .. }));
+    let slot = story.shell.slot_of(id).unwrap();
+    story.shell.store.delete(slot);
+    let done = DiskDone {
+        token: write.token,
+        result: Err(DiskError::new("t-0", DiskErrorKind::NotFound, "gone")),
+    };
+    assert!(story.shell.store.disk_done(done).is_none());
+    assert_eq!(story.shell.store.offline(), None);
+}
 
 #[test]
 fn the_journal_has_all_of_the_metadata_log() {
