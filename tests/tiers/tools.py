@@ -144,7 +144,7 @@ def packages(shell: Shell) -> None:
 
 def installed_by_cargo(shell: Shell) -> None:
     """`cargo install` from this repository's git URL into target/installed, once for each commit of Rust sources."""
-    folders = ("client", "commands", "core", "features", "shell")
+    folders = ("client", "commands", "core", "features", "server", "shell", "system")
     last = ("git", "log", "-1", "--format=%H", "--", "Cargo.toml", "Cargo.lock", *folders)
     commit = subprocess.run(last, capture_output=True, text=True, check=False).stdout.strip()
     if not commit:

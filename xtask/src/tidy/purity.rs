@@ -60,7 +60,7 @@ const UNSAFE_FILES: &[&str] = &[
     // System calls that no library wraps.
     "shell/disk/src/lease.rs",
     "shell/disk/src/pacing.rs",
-    "shell/server/src/static_libc.rs",
+    "server/src/static_libc.rs",
     // Has mimalloc give free memory back.
     "shell/broker/src/allocator.rs",
     // Fills memory that was not zeroed first.
@@ -68,7 +68,7 @@ const UNSAFE_FILES: &[&str] = &[
     // Maps a file, to upload it without a copy in memory.
     "shell/objects/src/spooled.rs",
     // Asks for ids that are 0 in a PID namespace, where rustix panics.
-    "commands/src/terminal.rs",
+    "commands/cli/src/terminal.rs",
     // Wraps the system's allocator, to count what an input takes.
     "tools/hostile/src/allocator.rs",
     // Wraps mimalloc, to count what a soak holds.
@@ -161,12 +161,7 @@ pub(super) fn wire_structs(workspace: &Workspace) -> Vec<Problem> {
 
 /// Those who call brokers leave Kafka's requests to the client. Their tests may play a broker.
 pub(super) fn one_client(workspace: &Workspace) -> Vec<Problem> {
-    const CALLERS: [&str; 4] = [
-        "features/mirror/core/",
-        "features/backup/",
-        "commands/",
-        "features/rest/",
-    ];
+    const CALLERS: [&str; 3] = ["features/mirror/core/", "commands/", "features/rest/"];
     let is_caller =
         |path: &str| CALLERS.iter().any(|it| path.starts_with(it)) && !path.ends_with("tests.rs");
     let why = "use a typed call of client/core/src/calls, or add one";
@@ -303,7 +298,7 @@ mod tests {
         check("core/frontend/src/lib.rs", 1);
         check("core/frontend/src/fetch.rs", 0);
         check("core/frontend/src/api/metadata.rs", 0);
-        check("commands/src/lib.rs", 0);
+        check("commands/cli/src/lib.rs", 0);
     }
 
     #[test]

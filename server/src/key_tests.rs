@@ -122,7 +122,7 @@ fn names_in_code() -> BTreeSet<String> {
         "features/schemas/client/src/outside.rs",
         "features/table/client/src/rest.rs",
         "features/table/client/src/warehouse.rs",
-        "shell/tls/src/settings.rs",
+        "system/tls/src/settings.rs",
     ] {
         own += &code_of(&repository().join(file));
     }
@@ -134,7 +134,7 @@ fn names_in_code() -> BTreeSet<String> {
     // The keys for an outside registry are those of a client, behind a prefix.
     let client = [
         "client/shell/src/login/registry.rs",
-        "shell/tls/src/settings.rs",
+        "system/tls/src/settings.rs",
     ];
     let client = client.map(|it| code_of(&repository().join(it)));
     let prefixed = client.iter().flat_map(|it| it.split('"'));

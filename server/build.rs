@@ -6,16 +6,18 @@
 use std::path::Path;
 use std::process::Command;
 
-const ROOT: &str = "../..";
+const ROOT: &str = "..";
 /// What the server is made of, as git's path patterns.
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 11] = [
     "Cargo.lock",
     "Cargo.toml",
     "client",
     "commands",
     "core",
     "features",
+    "server",
     "shell",
+    "system",
     ":!*tests.rs",
     ":!*/tests/*",
 ];

@@ -12,7 +12,9 @@ mod shown;
 use std::path::{Path, PathBuf};
 
 /// The folders that the product is made of.
-pub(crate) const PRODUCT: [&str; 5] = ["client", "commands", "core", "features", "shell"];
+pub(crate) const PRODUCT: [&str; 7] = [
+    "client", "commands", "core", "features", "server", "shell", "system",
+];
 
 /// The crates that only the server is made of: the name under which each logs, and its folder.
 pub(crate) const SERVER_CRATES: [(&str, &str); 14] = [
@@ -25,9 +27,9 @@ pub(crate) const SERVER_CRATES: [(&str, &str); 14] = [
     ("ports", "shell/ports"),
     ("registry", "features/schemas/service"),
     ("rest", "features/rest"),
-    ("runtime", "shell/runtime"),
+    ("runtime", "system/runtime"),
     ("search", "features/search/service"),
-    ("server", "shell/server"),
+    ("server", "server"),
     ("settings", "shell/settings"),
     ("table", "features/table/service"),
 ];
@@ -102,5 +104,5 @@ fn files(folder: &Path, extension: &str) -> Vec<PathBuf> {
 
 pub(crate) fn repository() -> &'static Path {
     let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    own.ancestors().nth(2).unwrap()
+    own.parent().unwrap()
 }
