@@ -91,7 +91,7 @@ impl Client {
     }
 
     /// Makes calls that depend on the versions of their broker.
-    pub(crate) fn by_versions<T>(
+    pub fn by_versions<T>(
         &self,
         target: &Target,
         make: impl FnOnce(&BrokerVersions) -> T,
@@ -225,7 +225,7 @@ impl Client {
     }
 
     /// Asks the leader of a partition, and again while the leader is moving or the error `may_pass`.
-    pub(crate) fn ask_leader<T>(
+    pub fn ask_leader<T>(
         &mut self,
         name: &TopicName,
         index: PartitionIndex,
@@ -248,7 +248,7 @@ impl Client {
 
     /// Sends each leader one call about its partitions, and all of them again while the error `may_pass`. A refusal says
     /// "cannot `what` TOPIC \[INDEX\]".
-    pub(crate) fn ask_leaders<T, C: Call<Answer = ByPartition<T>>>(
+    pub fn ask_leaders<T, C: Call<Answer = ByPartition<T>>>(
         &mut self,
         partitions: &[PartitionName],
         what: &str,

@@ -38,7 +38,7 @@ pub fn call_coordinator<C: Call>(
 
 /// Partitions in the bytes that consumers send each other, two bytes of version first. Bytes that
 /// say nothing to us are somebody else's business.
-pub(crate) fn assignment(bytes: &bytes::Bytes) -> Option<Vec<(String, i32)>> {
+pub fn assigned_partitions(bytes: &bytes::Bytes) -> Option<Vec<(String, i32)>> {
     let (version, mut rest) = bytes.split_first_chunk::<2>()?;
     let newest = 3;
     let version = i16::from_be_bytes(*version).clamp(0, newest);

@@ -228,7 +228,8 @@ impl ClientError {
     }
 
     /// Whether a request that does no harm twice is worth repeating.
-    pub(crate) fn may_pass(&self) -> bool {
+    #[must_use]
+    pub fn may_pass(&self) -> bool {
         self.is_retriable() || matches!(self, Self::Connect { .. } | Self::Lost { .. })
     }
 

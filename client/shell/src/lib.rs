@@ -3,9 +3,8 @@
 //! It serves the commands, the console, the search port, `backup`, and `chronik-bench` before and after its measurements.
 //!
 //! **Invariant**: every wait has a deadline, and every failure is one line that says what to do
-//! next. The fields of the structs that admin calls return are the JSON keys that users see.
+//! next.
 
-pub mod admin;
 mod args;
 mod client;
 mod connection;
@@ -42,7 +41,7 @@ pub use chronik_model::batch::Aborted;
 pub use chronik_protocol::api::{Api, Versions};
 pub use client::{Client, no_such_partition};
 pub use connection::{Connection, Opened};
-pub use coordinator::call_coordinator;
+pub use coordinator::{assigned_partitions, call_coordinator};
 pub use error::{ClientError, ClientResult, OrRefused, check};
 pub use login::{Login, LoginArgs, RegistryLogin, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use member::{Member, Standing};

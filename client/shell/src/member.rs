@@ -19,7 +19,7 @@ use chronik_protocol::messages::{
 };
 
 use crate::client::Client;
-use crate::coordinator::{assignment, find_coordinator};
+use crate::coordinator::{assigned_partitions, find_coordinator};
 use crate::error::{ClientError, ClientResult, OrRefused};
 use crate::retry::Retry;
 
@@ -167,7 +167,7 @@ impl Member {
         }
         self.next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
         self.standing = Standing::Member;
-        let assigned = assignment(&synced.assignment).unwrap_or_default();
+        let assigned = assigned_partitions(&synced.assignment).unwrap_or_default();
         let own = assigned.into_iter().filter_map(|(name, index)| {
             let topic = self.topics.iter().find(|it| it.as_str() == name)?;
             Some((topic.clone(), PartitionIndex(index)))

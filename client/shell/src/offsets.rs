@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_client_core::calls::{
-    self, ByPartition, IfMissing, Partition, PartitionName, ReadLimit,
+    self, ByPartition, Partition, PartitionName, ReadLimit,
 };
 use chronik_client_core::{Call, Target};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName};
@@ -132,36 +132,4 @@ pub fn offsets_at_once(
         found.extend(told.filter_map(|(index, offset)| Some((index, offset.ok()?))));
     }
     found
-}
-
-/// Offsets for a command that needs those of many partitions. The first question about a topic is asked for all of them.
-#[derive(Debug, Default)]
-pub(crate) struct KnownOffsets(BTreeMap<(TopicName, i64), BTreeMap<PartitionIndex, Offset>>);
-
-impl KnownOffsets {
-    /// The same as [`list_offset`].
-    pub(crate) fn require(
-        &mut self,
-        client: &mut Client,
-        (name, index): (&TopicName, PartitionIndex),
-        timestamp: i64,
-    ) -> ClientResult<Offset> {
-        let found = self.get(client, (name, index), timestamp);
-        found.map_or_else(|| list_offset(client, name, index, timestamp), Ok)
-    }
-
-    /// `None` where [`list_offset`] has to find out what is wrong.
-    pub(crate) fn get(
-        &mut self,
-        client: &mut Client,
-        (name, index): (&TopicName, PartitionIndex),
-        timestamp: i64,
-    ) -> Option<Offset> {
-        let ask = || match client.topic(name, IfMissing::Fail) {
-            Ok(topic) => offsets_at_once(client, name, &topic.partitions, timestamp),
-            Err(_) => BTreeMap::new(),
-        };
-        let known = self.0.entry((name.clone(), timestamp)).or_insert_with(ask);
-        known.get(&index).copied()
-    }
 }

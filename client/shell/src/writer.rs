@@ -120,7 +120,7 @@ impl<'a> Writer<'a> {
     }
 
     /// The same for a record that may lack a value, or has headers of its own.
-    pub(crate) fn add_parts(
+    pub fn add_parts(
         &mut self,
         key: Option<&[u8]>,
         value: Option<&[u8]>,

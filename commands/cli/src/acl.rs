@@ -1,6 +1,6 @@
 //! `acl create|list|delete`.
 
-use chronik_client::admin::acls::{self, Acl, Selection};
+use chronik_admin::acls::{self, Acl, Selection};
 use chronik_client::{Client, ClientError, ClientResult};
 use clap::{Args, Subcommand};
 

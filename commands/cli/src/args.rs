@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_client::admin::configs::ConfigResource;
-use chronik_client::admin::groups::{ResetTo, TopicSelection};
-use chronik_client::admin::topics::NewTopic;
+use chronik_admin::configs::ConfigResource;
+use chronik_admin::groups::{ResetTo, TopicSelection};
+use chronik_admin::topics::NewTopic;
 use chronik_client::{
     Acks, BrokerAddress, CompressionArg, KeyValue, LoginArgs, parse_duration, parse_node,
     parse_offset, parse_partition, parse_topic,

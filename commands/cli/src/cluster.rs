@@ -5,7 +5,7 @@ mod status;
 mod turn;
 mod upgrade;
 
-use chronik_client::admin::features;
+use chronik_admin::features;
 use chronik_client::{Client, ClientResult, KeyValue};
 use clap::{Args, Subcommand};
 

@@ -1,7 +1,7 @@
 //! `config get|list|set|delete|history|revert`.
 
-use chronik_client::admin::configs::{self, Alteration, ConfigResource};
-use chronik_client::admin::own_topics;
+use chronik_admin::configs::{self, Alteration, ConfigResource};
+use chronik_admin::own_topics;
 use chronik_client::{Client, ClientResult};
 use clap::Args;
 

@@ -9,7 +9,7 @@ use std::io::Write;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-use chronik_client::admin::groups::{ResetTo, TopicSelection};
+use chronik_admin::groups::{ResetTo, TopicSelection};
 use chronik_client::{
     Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, LATEST, Member, Reader, Retry,
     Standing, Target, is_transient, list_offset_as, now_ms,

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::Path;
 
-use chronik_client::admin::groups::{self, Group, Move, Position, Redrive};
+use chronik_admin::groups::{self, Group, Move, Position, Redrive};
 use chronik_client::calls::CommittedOffset;
 use chronik_client::{Client, ClientError, ClientResult, plain};
 use serde_json::json;

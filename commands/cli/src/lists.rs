@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use chronik_client::admin::{groups, topics};
+use chronik_admin::{groups, topics};
 use chronik_client::{Client, ClientResult, IfMissing, parse_topic};
 use chronik_model::TopicName;
 use clap::{Args, ValueEnum};

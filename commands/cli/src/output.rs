@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use chronik_client::admin::Outcomes;
+use chronik_admin::Outcomes;
 use chronik_client::{ClientError, ClientResult, plain, system};
 use chronik_model::ErrorCode;
 use serde::Serialize;

@@ -1,6 +1,6 @@
 //! `quota set|list|delete`.
 
-use chronik_client::admin::quotas::{self, Entity};
+use chronik_admin::quotas::{self, Entity};
 use chronik_client::{Client, ClientResult, KeyValue};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};

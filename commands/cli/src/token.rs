@@ -1,6 +1,6 @@
 //! `token create|list|renew|expire`. An id may begin with a hyphen.
 
-use chronik_client::admin::tokens::{self, NewToken, Token};
+use chronik_admin::tokens::{self, NewToken, Token};
 use chronik_client::{Client, ClientResult, parse_period_ms};
 use clap::Subcommand;
 

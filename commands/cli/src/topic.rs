@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::admin::configs::{self, ConfigEntry, ConfigResource};
-use chronik_client::admin::own_topics;
-use chronik_client::admin::partitions::PartitionSummary;
-use chronik_client::admin::records::{self, Deletion};
-use chronik_client::admin::topics::{self, Log};
+use chronik_admin::configs::{self, ConfigEntry, ConfigResource};
+use chronik_admin::own_topics;
+use chronik_admin::partitions::PartitionSummary;
+use chronik_admin::records::{self, Deletion};
+use chronik_admin::topics::{self, Log};
 use chronik_client::{Client, ClientResult, IfMissing, Topic, plain};
 use chronik_model::{ErrorCode, TopicName};
 use chronik_protocol::own::registry::DEFAULT_TOPIC;

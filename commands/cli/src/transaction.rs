@@ -1,8 +1,8 @@
 //! `transaction list|describe|producers|find-hanging|terminate|abort`.
 
-use chronik_client::admin::groups::TopicSelection;
-use chronik_client::admin::transactions::{self, AbortTarget, STATES};
-use chronik_client::admin::words::Word;
+use chronik_admin::groups::TopicSelection;
+use chronik_admin::transactions::{self, AbortTarget, STATES};
+use chronik_admin::words::Word;
 use chronik_client::{Client, ClientError, ClientResult, parse_period_ms};
 use clap::Subcommand;
 

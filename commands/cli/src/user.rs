@@ -4,7 +4,7 @@ mod import;
 
 use std::path::PathBuf;
 
-use chronik_client::admin::users::{self, Salting};
+use chronik_admin::users::{self, Salting};
 use chronik_client::{Client, ClientResult};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};

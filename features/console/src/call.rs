@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::fmt::Display;
 
-use chronik_client::admin::Outcomes;
+use chronik_admin::Outcomes;
 use chronik_client::shape::Field;
 use chronik_client::shape::Shape::{Integer, Text};
 use chronik_client::{Client, ClientError, IfMissing, KeyValue, Topic, parse_topic};

@@ -4,7 +4,7 @@ mod acls;
 mod configs;
 mod topics;
 
-use chronik_client::admin::configs::ConfigResource;
+use chronik_admin::configs::ConfigResource;
 use chronik_http::{Response, decoded};
 use chronik_model::{Principal, TopicName};
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 //!
 //! A client within a node is told of that node only. So replicas come from the node's view, once the client may see the topic.
 
-use chronik_client::admin::configs::{ConfigResource, entries};
+use chronik_admin::configs::{ConfigResource, entries};
 use chronik_client::{ClientError, EARLIEST, IfMissing, LATEST, Topic, list_offset};
 use chronik_model::{NodeId, PartitionIndex, TopicName};
 use serde_json::{Map, Value, json};

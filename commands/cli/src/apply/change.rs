@@ -3,12 +3,12 @@
 use std::collections::BTreeMap;
 use std::slice;
 
-use chronik_client::admin::acls::{self, Acl};
-use chronik_client::admin::configs::{Alteration, ConfigResource};
-use chronik_client::admin::quotas::{self, Entity};
-use chronik_client::admin::topics::{self, NewTopic};
-use chronik_client::admin::users::{self, Credential};
-use chronik_client::admin::words::Word;
+use chronik_admin::acls::{self, Acl};
+use chronik_admin::configs::{Alteration, ConfigResource};
+use chronik_admin::quotas::{self, Entity};
+use chronik_admin::topics::{self, NewTopic};
+use chronik_admin::users::{self, Credential};
+use chronik_admin::words::Word;
 use chronik_client::calls::ConfigEdits;
 use chronik_client::{Client, ClientError, ClientResult, described, plain};
 use chronik_model::{ErrorCode, TopicName};

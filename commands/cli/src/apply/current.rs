@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client::admin::acls::{self, Acl, Selection};
-use chronik_client::admin::quotas::{self, Entity};
-use chronik_client::admin::words::Word;
-use chronik_client::admin::{own_topics, users};
+use chronik_admin::acls::{self, Acl, Selection};
+use chronik_admin::quotas::{self, Entity};
+use chronik_admin::words::Word;
+use chronik_admin::{own_topics, users};
 use chronik_client::calls::{self, ConfigResource, ConfigValues};
 use chronik_client::{BrokerError, Client, ClientResult, OrRefused};
 use chronik_model::{ErrorCode, TopicName};

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client::admin::acls::Acl;
+use chronik_admin::acls::Acl;
 use chronik_client::{Client, ClientResult};
 use clap::Args;
 use serde_json::{Map, Value, json};

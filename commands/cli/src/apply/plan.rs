@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client::admin::acls::Acl;
-use chronik_client::admin::quotas::Entity;
-use chronik_client::admin::topics::NewTopic;
-use chronik_client::admin::users::{Credential, DEFAULT_ITERATIONS, MECHANISMS};
+use chronik_admin::acls::Acl;
+use chronik_admin::quotas::Entity;
+use chronik_admin::topics::NewTopic;
+use chronik_admin::users::{Credential, DEFAULT_ITERATIONS, MECHANISMS};
 use chronik_client::{ClientError, ClientResult, KeyValue, plain};
 use chronik_model::{ErrorCode, TopicName};
 

@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
+use chronik_admin::acls::{Acl, CLUSTER_NAME, PERMISSIONS, RESOURCE_TYPES};
+use chronik_admin::quotas::Entity;
 use chronik_client::ClientResult;
-use chronik_client::admin::acls::{Acl, CLUSTER_NAME, PERMISSIONS, RESOURCE_TYPES};
-use chronik_client::admin::quotas::Entity;
 use chronik_model::spelling::resembles;
 
 use super::Kind;

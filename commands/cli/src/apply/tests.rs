@@ -1,7 +1,7 @@
 //! Files and plans, without a cluster.
 
-use chronik_client::admin::acls::Acl;
-use chronik_client::admin::quotas::Entity;
+use chronik_admin::acls::Acl;
+use chronik_admin::quotas::Entity;
 use chronik_model::rng::Rng;
 
 use super::settings::{is_same, may_delete_records};

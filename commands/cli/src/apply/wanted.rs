@@ -3,12 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use chronik_client::admin::acls::{
-    Acl, CLUSTER_NAME, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCE_TYPES,
-};
-use chronik_client::admin::quotas::{self, Entity};
-use chronik_client::admin::users::{self, ITERATIONS, MECHANISMS};
-use chronik_client::admin::words::Word;
+use chronik_admin::acls::{Acl, CLUSTER_NAME, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCE_TYPES};
+use chronik_admin::quotas::{self, Entity};
+use chronik_admin::users::{self, ITERATIONS, MECHANISMS};
+use chronik_admin::words::Word;
 use chronik_client::{ClientError, ClientResult};
 use chronik_model::TopicName;
 

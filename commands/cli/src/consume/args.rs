@@ -1,6 +1,6 @@
 //! The options of `consume`.
 
-use chronik_client::admin::groups::ResetTo;
+use chronik_admin::groups::ResetTo;
 use chronik_client::{Isolation, parse_partition, parse_topic};
 use chronik_model::{PartitionIndex, TopicName};
 use chronik_registry_client::Decode;

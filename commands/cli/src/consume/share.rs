@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::time::{Duration, Instant};
 
-use chronik_client::admin::groups::{self, ResetTo, TopicSelection};
+use chronik_admin::groups::{self, ResetTo, TopicSelection};
 use chronik_client::{Client, ClientError, ClientResult, Lent, ShareMember};
 use chronik_model::batch::{RecordView, batches, records};
 use chronik_model::compression::Decompressor;

@@ -1,6 +1,6 @@
 //! What `doctor` finds of share groups. A cluster without any has no finding.
 
-use chronik_client::admin::groups::{self, Group, Position};
+use chronik_admin::groups::{self, Group, Position};
 use chronik_client::{Client, IfMissing, calls, is_unknown_topic};
 use chronik_model::TopicName;
 use chronik_status::Finding;

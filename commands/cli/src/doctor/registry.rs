@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client::admin::{own_topics, topics};
+use chronik_admin::{own_topics, topics};
 use chronik_client::{BrokerAddress, Client, Connection, Login};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;

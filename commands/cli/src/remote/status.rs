@@ -1,6 +1,6 @@
 //! `remote status`: the heads of the metadata beside what the leaders have on their disks, and the nodes' reports. It does not ask the bucket.
 
-use chronik_client::admin::topics::Log;
+use chronik_admin::topics::Log;
 use chronik_client::{LogMark, Topic};
 use chronik_model::calendar;
 use chronik_model::tier::Heads;

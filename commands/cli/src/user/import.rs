@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
-use chronik_client::admin::users::{self, Keys};
+use chronik_admin::users::{self, Keys};
 use chronik_client::{Client, ClientError, ClientResult, plain};
 use chronik_mirror::dump::{Dump, MAX_LINE_BYTES, MetadataFile, Users};
 use chronik_model::ErrorCode;

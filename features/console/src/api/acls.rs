@@ -1,6 +1,6 @@
 //! ACLs. A request deletes one that it names in full, so there is no wide delete.
 
-use chronik_client::admin::acls::{
+use chronik_admin::acls::{
     self, Acl, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCE_TYPES, Selection,
 };
 use chronik_client::shape::Shape::{Flag, List, Object, Text, Word};

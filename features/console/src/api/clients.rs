@@ -1,6 +1,6 @@
 //! Clients and the metrics that they push (KIP-714).
 
-use chronik_client::admin::clients::{self, KnownClient};
+use chronik_admin::clients::{self, KnownClient};
 use chronik_client::shape::Shape::{List, Number, Object, Text};
 use chronik_client::shape::{Described, Field};
 use chronik_http::{Need, Problem};

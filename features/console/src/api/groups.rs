@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use chronik_client::admin::groups::{
+use chronik_admin::groups::{
     self, Group, GroupLag, GroupMember, ListedGroup, Move, Position, Records, ResetTo,
     TopicSelection,
 };

@@ -1,6 +1,6 @@
 //! Quotas of users, client ids and addresses.
 
-use chronik_client::admin::quotas::{self, Entity, Quota};
+use chronik_admin::quotas::{self, Entity, Quota};
 use chronik_client::shape::Shape::{List, OrNull, Table, Text};
 use chronik_client::shape::{Described, Field};
 use chronik_http::{Need, Problem};

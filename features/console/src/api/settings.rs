@@ -1,9 +1,9 @@
 //! Settings of topics, and the history of all settings.
 
-use chronik_client::admin::configs::{
+use chronik_admin::configs::{
     self, Alteration, Altered, ConfigEntry, ConfigResource, HistoryEntry,
 };
-use chronik_client::admin::own_topics;
+use chronik_admin::own_topics;
 use chronik_client::parse_topic;
 use chronik_client::shape::Shape::{Any, Flag, Integer, List, Table, Text};
 use chronik_client::shape::{Described, Field};

@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::str::FromStr;
 
-use chronik_client::admin::own_topics;
-use chronik_client::admin::partitions::PartitionSummary;
-use chronik_client::admin::topics::{self, NewTopic};
+use chronik_admin::own_topics;
+use chronik_admin::partitions::PartitionSummary;
+use chronik_admin::topics::{self, NewTopic};
 use chronik_client::shape::Shape::{Flag, Integer, List, Object, Table, Text, Word};
 use chronik_client::shape::{Described, Field};
 use chronik_client::{EARLIEST, LATEST, Partition, Topic, offsets_at_once, parse_topic};

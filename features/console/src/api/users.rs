@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::admin::users::{self, MECHANISMS, Salting};
+use chronik_admin::users::{self, MECHANISMS, Salting};
 use chronik_client::shape::Field;
 use chronik_client::shape::Shape::{Integer, List, Object, Table, Text, Word};
 use chronik_http::{Need, Problem};

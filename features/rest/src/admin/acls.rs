@@ -1,9 +1,9 @@
 //! `/acls` of v3.
 
-use chronik_client::admin::acls::{
+use chronik_admin::acls::{
     self, Acl, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCE_TYPES, Selection,
 };
-use chronik_client::admin::words::{Word, Words};
+use chronik_admin::words::{Word, Words};
 use chronik_http::Response;
 use chronik_registry_client::escaped;
 use serde_json::Value;

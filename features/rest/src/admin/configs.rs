@@ -1,7 +1,7 @@
 //! The settings of a topic, and those that are set for all brokers.
 
-use chronik_client::admin::configs::{Alteration, ConfigEntry, ConfigResource, entries};
-use chronik_client::admin::own_topics;
+use chronik_admin::configs::{Alteration, ConfigEntry, ConfigResource, entries};
+use chronik_admin::own_topics;
 use chronik_client::calls::ConfigEdits;
 use chronik_http::Response;
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! `/topics` of v3.
 
-use chronik_client::admin::own_topics;
-use chronik_client::admin::topics::{self, NewTopic};
+use chronik_admin::own_topics;
+use chronik_admin::topics::{self, NewTopic};
 use chronik_client::{IfMissing, KeyValue, Topic};
 use chronik_http::Response;
 use chronik_model::TopicName;

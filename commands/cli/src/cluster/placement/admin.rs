@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_client::admin::configs::entries;
-use chronik_client::admin::groups::TopicSelection;
-use chronik_client::admin::topics::tiers;
+use chronik_admin::configs::entries;
+use chronik_admin::groups::TopicSelection;
+use chronik_admin::topics::tiers;
 use chronik_client::calls::{self, ConfigResource, Election, PartitionName};
 use chronik_client::{Client, ClientError, ClientResult, IfMissing, OrRefused, Retry, Target};
 use chronik_model::tier::Head;

@@ -1,6 +1,6 @@
 //! The command line of the commands that move replicas.
 
-use chronik_client::admin::groups::TopicSelection;
+use chronik_admin::groups::TopicSelection;
 use chronik_client::parse_node;
 use chronik_model::NodeId;
 use clap::{Args, Subcommand};

@@ -1,6 +1,6 @@
 //! The commands about chosen partitions: their list, their replicas and their leaders.
 
-use chronik_client::admin::groups::TopicSelection;
+use chronik_admin::groups::TopicSelection;
 use chronik_client::calls::Election;
 use chronik_client::{Client, ClientError, ClientResult};
 use chronik_model::{NodeId, TopicName};

@@ -1,6 +1,6 @@
 //! The commands' side of the API Remote.
 
-use chronik_client::admin::topics::{Log, logs};
+use chronik_admin::topics::{Log, logs};
 use chronik_client::{ClientError, ClientResult, Target, Topic};
 use chronik_model::TopicPartition;
 use chronik_model::tier::{Attach, Heads, Recovery};

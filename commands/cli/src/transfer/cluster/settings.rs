@@ -1,6 +1,6 @@
 //! Settings of topics and of groups, and those for all brokers.
 
-use chronik_client::admin::own_topics;
+use chronik_admin::own_topics;
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{ClientError, ClientResult, OrRefused, Target};
 use chronik_model::TopicName;

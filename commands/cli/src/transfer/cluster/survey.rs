@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_client::admin::configs;
-use chronik_client::admin::{groups, users};
+use chronik_admin::configs;
+use chronik_admin::{groups, users};
 use chronik_client::calls::{self, ConfigResource, LogDir};
 use chronik_client::{
     ClientError, ClientResult, EARLIEST, Fetched, Isolation, OrRefused, Reader, Target, Topic,

@@ -1,7 +1,7 @@
 //! Open transactions, as their partitions and their coordinators know them (KIP-664).
 
+use chronik_admin::transactions;
 use chronik_client::ClientResult;
-use chronik_client::admin::transactions;
 use chronik_mirror::check::OpenTransaction;
 use chronik_model::PartitionIndex;
 

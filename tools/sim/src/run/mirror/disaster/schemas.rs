@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client::admin::topics::{self, NewTopic};
+use chronik_admin::topics::{self, NewTopic};
 use chronik_client::{Client, EARLIEST, Fetched, Isolation, Reader, Target, list_offset, now_ms};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use chronik_node::ClusterView;

@@ -1,0 +1,269 @@
+//! Configuration: KIP-133 and KIP-339, and the questions of [`chronik_status::config`].
+
+mod dry_run;
+mod history;
+pub(super) mod words;
+
+use std::collections::BTreeMap;
+
+use chronik_client::{Client, ClientError, ClientResult, OrRefused, check, described};
+pub use chronik_client_core::calls::ConfigResource;
+use chronik_client_core::{BrokerError, Call, Target, calls};
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use chronik_status::config::{Answer, CONFIG_TAG, Question};
+use serde::Serialize;
+
+pub use dry_run::Forecast;
+pub use history::{HistoryEntry, history, reversal};
+
+/// A change of one resource.
+#[derive(Debug)]
+pub struct Alteration {
+    /// What is changed.
+    pub resource: ConfigResource,
+    /// Keys with their new overrides; `None` returns a key to its default.
+    pub values: Vec<(String, Option<String>)>,
+    /// The change of the history that it takes back, on the condition that its keys have not changed since.
+    pub reverts: Option<u64>,
+}
+
+described! {
+    /// What was done to one key.
+    #[derive(Debug, Serialize)]
+    pub struct Altered {
+        /// Its name.
+        pub key: String,
+        /// What was done.
+        pub result: &'static str,
+    }
+}
+
+described! {
+    /// One key of a resource.
+    #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+    pub struct ConfigEntry {
+        /// Its name.
+        pub key: String,
+        // `(hidden)` for a sensitive value, and `None` for an unset one.
+        /// What is in effect now.
+        pub value: Option<String>,
+        /// Where that is set.
+        pub source: &'static str,
+        /// Whether the broker keeps the value to itself.
+        #[serde(skip)]
+        pub sensitive: bool,
+        /// Whether it can not be changed.
+        pub read_only: bool,
+        /// When a change takes effect.
+        pub counts: Option<String>,
+    }
+}
+
+impl ConfigEntry {
+    /// Whether the value is other than the built-in default, whoever set it.
+    pub fn is_changed(&self) -> bool {
+        self.source != source_name(SOURCE_DEFAULT)
+    }
+
+    /// The name of its source in Kafka's `ConfigSource`, for a topic or a broker.
+    pub fn kafka_source(&self) -> &'static str {
+        let names = [
+            (SOURCE_TOPIC, "DYNAMIC_TOPIC_CONFIG"),
+            (SOURCE_BROKER, "DYNAMIC_BROKER_CONFIG"),
+            (SOURCE_BROKER_DEFAULT, "DYNAMIC_DEFAULT_BROKER_CONFIG"),
+            (SOURCE_FILE, "STATIC_BROKER_CONFIG"),
+            (SOURCE_DEFAULT, "DEFAULT_CONFIG"),
+        ];
+        let found = names.iter().find(|it| source_name(it.0) == self.source);
+        found.map_or("UNKNOWN", |it| it.1)
+    }
+
+    /// Whether the topic has a value of its own.
+    pub fn is_set_on_topic(&self) -> bool {
+        self.source == source_name(SOURCE_TOPIC)
+    }
+
+    /// Whether the broker was given a value of its own at run time.
+    pub fn is_set_on_broker(&self) -> bool {
+        self.source == source_name(SOURCE_BROKER)
+    }
+}
+
+/// The configuration of a resource in the order of the keys; all keys when none are given.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`ClientError::Refused`] for a resource or a key that is not there.
+pub fn entries(
+    client: &mut Client,
+    resource: &ConfigResource,
+    keys: &[String],
+) -> ClientResult<Vec<ConfigEntry>> {
+    let request = question_about(resource, keys, &Question::Counts);
+    let what = &format!("read the configuration of {}", title(resource));
+    let answer = client.call(target(resource), &request)?;
+    let left_out = || ClientError::refused(what, ErrorCode::UnknownServerError.code(), None);
+    let result = answer.results.first().ok_or_else(left_out)?;
+    check(result.error_code, result.error_message.as_deref(), what)?;
+    let counts = match answer_in(&answer) {
+        Some(Answer::Counts(counts)) => counts,
+        Some(Answer::History(_) | Answer::DryRun(_)) | None => BTreeMap::new(),
+    };
+    let mut entries: Vec<_> = result
+        .configs
+        .iter()
+        .map(|config| entry_of(config, &counts))
+        .collect();
+    entries.sort_by(|a, b| a.key.cmp(&b.key));
+    if let Some(missing) = keys
+        .iter()
+        .find(|key| !entries.iter().any(|it| it.key == **key))
+    {
+        let error = ClientError::cannot(what, format!("there is no key {missing}"));
+        return Err(error.advising(". See the keys with: config get"));
+    }
+    Ok(entries)
+}
+
+/// The kinds and names of the resources that have settings, and that no other list need show: groups and subscriptions.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`ClientError::Refused`] without DescribeConfigs on the cluster.
+pub fn resources(client: &mut Client) -> ClientResult<Vec<(&'static str, String)>> {
+    let groups = client.ask_any(&calls::list_config_resources(ConfigResource::Group))?;
+    let groups = groups.or_refused("list the settings")?.into_iter();
+    let mut all = Vec::from_iter(groups.map(|it| ("group", it)));
+    let subscriptions = super::clients::subscriptions(client)?.into_iter();
+    all.extend(subscriptions.map(|it| ("client-metrics", it)));
+    all.sort();
+    Ok(all)
+}
+
+/// A request for these keys of a resource, or for all, with a question that only Chronik answers.
+fn question_about(
+    resource: &ConfigResource,
+    keys: &[String],
+    question: &Question,
+) -> DescribeConfigsRequest {
+    let call = calls::describe_configs(std::slice::from_ref(resource), keys);
+    asking(question).with_resources(call.request().resources.clone())
+}
+
+fn asking(question: &Question) -> DescribeConfigsRequest {
+    DescribeConfigsRequest::default()
+        .with_unknown_tagged_field(CONFIG_TAG, question.encode().into())
+}
+
+/// `None` from a broker that does not know the question.
+fn answer_in(response: &DescribeConfigsResponse) -> Option<Answer> {
+    serde_json::from_slice(response.unknown_tagged_fields.get(&CONFIG_TAG)?).ok()
+}
+
+impl Alteration {
+    /// Makes the change.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`], and [`ClientError::Refused`].
+    pub fn apply(&self, client: &mut Client) -> ClientResult<Vec<Altered>> {
+        self.send(client, false)?;
+        let altered = self.values.iter().map(|(key, value)| Altered {
+            key: key.clone(),
+            result: if value.is_some() { "set" } else { "at default" },
+        });
+        Ok(altered.collect())
+    }
+
+    /// Says what the change would do.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn dry_run(&self, client: &mut Client) -> ClientResult<Forecast> {
+        self.send(client, true)?;
+        Forecast::gather(self, client)
+    }
+
+    /// Sends to the controller, or the broker concerned, and again while the controller is moving.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn send(&self, client: &mut Client, validate_only: bool) -> ClientResult<()> {
+        let changes = [(self.resource.clone(), self.values.clone())];
+        let mut call = calls::alter_configs(&changes, validate_only);
+        let condition = (self.reverts).map(|it| (CONFIG_TAG, it.to_be_bytes().to_vec().into()));
+        call.request_mut().unknown_tagged_fields.extend(condition);
+        let answers = client.call_with_retries(target(&self.resource), &call, |outcome| {
+            let mut errors = outcome
+                .iter()
+                .flatten()
+                .filter_map(|it| it.1.as_ref().err());
+            errors.any(|it| it.is(ErrorCode::NotController))
+        })?;
+        let what = format!("change the configuration of {}", title(&self.resource));
+        let answer = answers.into_values().next();
+        (answer.unwrap_or(Err(BrokerError::LEFT_OUT))).or_refused(what)
+    }
+}
+
+fn entry_of(
+    config: &DescribeConfigsResourceResult,
+    counts: &BTreeMap<String, String>,
+) -> ConfigEntry {
+    ConfigEntry {
+        key: config.name.to_string(),
+        value: match config.is_sensitive {
+            true => Some(HIDDEN.to_owned()),
+            false => config.value.as_ref().map(ToString::to_string),
+        },
+        source: source_name(config.config_source),
+        sensitive: config.is_sensitive,
+        read_only: config.read_only,
+        counts: counts.get(config.name.as_str()).cloned(),
+    }
+}
+
+/// One broker answers for itself; everything else is the controller's.
+const fn target(resource: &ConfigResource) -> Target {
+    match resource {
+        ConfigResource::Broker(node) | ConfigResource::BrokerLogger(node) => Target::Broker(*node),
+        ConfigResource::Topic(_)
+        | ConfigResource::Group(_)
+        | ConfigResource::Subscription(_)
+        | ConfigResource::BrokerDefault => Target::Controller,
+    }
+}
+
+fn title(resource: &ConfigResource) -> String {
+    match resource {
+        ConfigResource::Topic(name) => format!("topic {name}"),
+        ConfigResource::Broker(node) => format!("broker {}", node.0),
+        ConfigResource::BrokerLogger(node) => format!("the loggers of broker {}", node.0),
+        ConfigResource::Group(group) => format!("group {group}"),
+        ConfigResource::Subscription(name) => format!("subscription {name}"),
+        ConfigResource::BrokerDefault => "all brokers".to_owned(),
+    }
+}
+
+const fn source_name(source: i8) -> &'static str {
+    match source {
+        SOURCE_TOPIC => "topic",
+        SOURCE_BROKER => "broker",
+        SOURCE_BROKER_DEFAULT => "all brokers",
+        SOURCE_FILE => "server file",
+        SOURCE_DEFAULT => "default",
+        SOURCE_LOGGER => "logger",
+        SOURCE_SUBSCRIPTION => "subscription",
+        SOURCE_GROUP => "group",
+        _ => "other",
+    }
+}
+
+const HIDDEN: &str = "(hidden)";
+const SOURCE_TOPIC: i8 = 1;
+const SOURCE_BROKER: i8 = 2;
+const SOURCE_BROKER_DEFAULT: i8 = 3;
+const SOURCE_FILE: i8 = 4;
+const SOURCE_DEFAULT: i8 = 5;
+const SOURCE_LOGGER: i8 = 6;
+const SOURCE_SUBSCRIPTION: i8 = 7;
+const SOURCE_GROUP: i8 = 8;

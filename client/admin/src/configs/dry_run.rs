@@ -1,0 +1,279 @@
+//! The dry run of a change: every leader is asked about its own partitions, and the answers are added up.
+
+use chronik_client::{Client, ClientResult, plain};
+use chronik_client_core::Target;
+use chronik_model::{NodeId, calendar};
+use chronik_protocol::messages::DescribeConfigsRequest;
+use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, NODE_TAG, Question};
+use serde_json::{Value, json};
+
+use super::{Alteration, ConfigResource, answer_in, question_about, target, words};
+use crate::groups::{self, Unread};
+
+/// What a change would do.
+#[derive(Debug)]
+pub struct Forecast {
+    /// With the effect on the partitions of all leaders that answered.
+    plan: DryRun,
+    /// The brokers do not know the question, as Apache Kafka does not.
+    is_unknown: bool,
+    silent: Vec<Silent>,
+    unread: Unread,
+}
+
+/// A leader that did not answer.
+#[derive(Debug)]
+struct Silent {
+    broker: i32,
+    partitions: u64,
+    reason: String,
+}
+
+impl Forecast {
+    /// Asks about a change that the controller has found valid.
+    ///
+    /// # Errors
+    /// The first broker that is asked does not answer. Others are only named.
+    pub(super) fn gather(alteration: &Alteration, client: &mut Client) -> ClientResult<Self> {
+        let (resource, values) = (&alteration.resource, &alteration.values);
+        let keys: Vec<String> = values.iter().map(|(key, _)| key.clone()).collect();
+        let request = question_about(
+            resource,
+            &keys,
+            &Question::DryRun(values.iter().cloned().collect()),
+        );
+        let response = client.call(target(resource), &request)?;
+        let Some(Answer::DryRun(mut plan)) = answer_in(&response) else {
+            let described: Vec<_> = response.results.iter().flat_map(|it| &it.configs).collect();
+            let keys = values.iter().map(|(key, new)| {
+                let config = described.iter().find(|it| it.name.as_str() == key);
+                KeyChange {
+                    key: key.clone(),
+                    old: config
+                        .and_then(|it| it.value.as_ref())
+                        .map(ToString::to_string),
+                    new: new
+                        .clone()
+                        .filter(|_| config.is_none_or(|it| !it.is_sensitive)),
+                    counts: None,
+                }
+            });
+            let plan = DryRun {
+                keys: keys.collect(),
+                ..DryRun::default()
+            };
+            return Ok(Self {
+                plan,
+                // Log levels do nothing to records.
+                is_unknown: !matches!(resource, ConfigResource::BrokerLogger(_)),
+                unread: Unread::default(),
+                silent: Vec::new(),
+            });
+        };
+        let mut silent = Vec::new();
+        let first = plan.broker;
+        for (broker, partitions) in std::mem::take(&mut plan.leaders)
+            .into_iter()
+            .filter(|(it, _)| *it != first)
+        {
+            let reason = match ask_leader(client, NodeId(broker), &request) {
+                Ok(Some(Answer::DryRun(theirs))) if theirs.broker == broker => {
+                    // Brokers can have other defaults, so each knows best which of its partitions are concerned.
+                    let own = theirs.leaders.get(&broker).copied().unwrap_or(0);
+                    plan.partitions = plan
+                        .partitions
+                        .saturating_sub(partitions)
+                        .saturating_add(own);
+                    plan.may_delete |= theirs.may_delete;
+                    plan.effect.add(&theirs.effect);
+                    plan.deleted.extend(theirs.deleted);
+                    continue;
+                }
+                Ok(_) => "it is away, does not know the topic, or makes no dry runs".to_owned(),
+                Err(error) => error.to_string(),
+            };
+            silent.push(Silent {
+                broker,
+                partitions,
+                reason,
+            });
+        }
+        Ok(Self {
+            unread: unread(client, &plan),
+            plan,
+            is_unknown: false,
+            silent,
+        })
+    }
+
+    /// Whether records go that would stay without the change, or nobody can tell.
+    pub fn may_lose_records(&self) -> bool {
+        self.plan.effect.loses_records() || (self.plan.may_delete && !self.is_complete())
+    }
+
+    /// What would not work after the change, although it is allowed.
+    pub fn warning(&self) -> Option<&str> {
+        self.plan.warning.as_deref()
+    }
+
+    /// For people.
+    pub fn lines(&self) -> Vec<String> {
+        let keys = self.plan.keys.iter().map(key_line);
+        let warning = self.warning().map(|it| format!("warning: {it}"));
+        let effects = self.effects().into_iter().chain(self.gaps()).chain(warning);
+        let lines = keys.chain(effects.map(|line| format!("  {line}")));
+        lines.map(|line| plain(&line).into_owned()).collect()
+    }
+
+    const fn is_complete(&self) -> bool {
+        !self.is_unknown
+            && self.silent.is_empty()
+            && self.plan.effect.examined_partitions == self.plan.partitions
+    }
+
+    fn effects(&self) -> Vec<String> {
+        let effect = &self.plan.effect;
+        let of_all = |some| {
+            format!(
+                "{some} of {}",
+                words::count(self.plan.partitions, "partition")
+            )
+        };
+        let mut lines = Vec::new();
+        if effect.deleted_bytes > 0 {
+            let newest = effect.newest_deleted_ms.map(calendar::format);
+            lines.push(format!(
+                "deletes {} ({}) in {} within {}{}",
+                words::size(effect.deleted_bytes),
+                words::count(effect.deleted_records, "record"),
+                of_all(effect.deleting_partitions),
+                words::time(self.plan.check_interval_ms.unsigned_abs()),
+                newest.map_or_else(String::new, |time| format!("; the newest is of {time}")),
+            ));
+        }
+        if effect.expired_bytes > 0 {
+            lines.push(format!(
+                "{} of that would go without the change too",
+                words::size(effect.expired_bytes)
+            ));
+        }
+        lines.extend(self.unread.lines());
+        if effect.compacted_partitions > 0 {
+            lines.push(format!(
+                "compacts {} in {}: only the newest record of each key stays",
+                words::size(effect.compacted_bytes),
+                of_all(effect.compacted_partitions),
+            ));
+        }
+        if effect.refusing_partitions > 0 {
+            lines.push(format!(
+                "{} would refuse acks=all now: too few replicas are in sync",
+                of_all(effect.refusing_partitions)
+            ));
+        }
+        if lines.is_empty() && effect.examined_partitions > 0 {
+            lines.push(format!(
+                "deletes nothing now, and refuses no producer, in {}",
+                of_all(effect.examined_partitions)
+            ));
+        }
+        lines
+    }
+
+    /// What the figures leave out.
+    fn gaps(&self) -> Vec<String> {
+        if self.is_unknown {
+            return vec![
+                "the change is valid; these brokers do not say what it does to stored records"
+                    .to_owned(),
+            ];
+        }
+        let silent = self.silent.iter().map(
+            |Silent {
+                 broker,
+                 partitions,
+                 reason,
+             }| {
+                format!(
+                    "not counted: {} of broker {broker}, which did not answer: {reason}",
+                    words::count(*partitions, "partition")
+                )
+            },
+        );
+        let named = self.silent.iter().map(|it| it.partitions);
+        let told = named.fold(self.plan.effect.examined_partitions, u64::saturating_add);
+        let rest = self
+            .plan
+            .partitions
+            .checked_sub(told)
+            .filter(|rest| *rest > 0);
+        let rest = rest.map(|rest| {
+            format!(
+                "not counted: {} without a leader, or with another one",
+                words::count(rest, "partition")
+            )
+        });
+        silent.chain(rest).collect()
+    }
+
+    /// For programs.
+    pub fn to_json(&self) -> Value {
+        let silent = self.silent.iter().map(
+            |it| json!({"broker": it.broker, "partitions": it.partitions, "reason": it.reason}),
+        );
+        let effect: Option<DataEffect> = (!self.is_unknown).then_some(self.plan.effect);
+        json!({
+            "keys": self.plan.keys,
+            "partitions": self.plan.partitions,
+            "effect": effect,
+            "complete": self.is_complete(),
+            "loses_records": self.may_lose_records(),
+            "unread": self.unread,
+            "lines": self.lines(),
+            "not_answered": silent.collect::<Vec<_>>(),
+        })
+    }
+}
+
+/// A broker of an earlier version names no offsets, and none names those of a topic whose settings the client may not read.
+fn unread(client: &mut Client, plan: &DryRun) -> Unread {
+    let mut unread = groups::unread(client, &plan.deleted);
+    if (plan.deleted.len() as u64) < plan.effect.deleting_partitions {
+        unread.incomplete = Some("the brokers do not name all partitions".to_owned());
+    }
+    unread
+}
+
+/// A forwarding listener shows no other broker, and hands the request on.
+fn ask_leader(
+    client: &mut Client,
+    leader: NodeId,
+    request: &DescribeConfigsRequest,
+) -> ClientResult<Option<Answer>> {
+    let target = match client.nodes()?.contains(&leader) {
+        true => Target::Broker(leader),
+        false => Target::Any,
+    };
+    let id = leader.0.to_be_bytes().to_vec();
+    let request = request
+        .clone()
+        .with_unknown_tagged_field(NODE_TAG, id.into());
+    client.call(target, &request).map(|it| answer_in(&it))
+}
+
+fn key_line(
+    KeyChange {
+        key,
+        old,
+        new,
+        counts,
+    }: &KeyChange,
+) -> String {
+    let [from, to] = [old, new].map(|value| value.as_deref().unwrap_or("-"));
+    let said = words::value(key, from).zip(words::value(key, to));
+    let said = said.map_or_else(String::new, |(from, to)| format!(" ({from} -> {to})"));
+    let counts = counts
+        .as_ref()
+        .map_or_else(String::new, |when| format!(", takes effect {when}"));
+    format!("{key}  {from} -> {to}{said}{counts}")
+}

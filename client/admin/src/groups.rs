@@ -1,0 +1,132 @@
+//! Consumer groups, share groups and streams groups.
+
+mod describe;
+mod lag;
+mod offsets;
+mod redrive;
+mod reset;
+mod shared;
+mod streams;
+
+use chronik_client::{Client, ClientError, ClientResult, OrRefused, call_coordinator, described};
+use chronik_client_core::Target;
+use chronik_client_core::calls::{self, wire_group};
+use chronik_model::{ErrorCode, NodeId, TopicName};
+use chronik_protocol::messages::DeleteGroupsRequest;
+use serde::Serialize;
+
+use super::{Outcomes, outcome};
+pub use describe::{Group, GroupMember, Position, describe};
+pub use lag::{GroupLag, Lags, lags};
+pub use offsets::{Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets, unread};
+pub use redrive::{Redrive, Redriven};
+pub use reset::{Move, ResetTo, TopicSelection, reset, reset_each, reset_shared};
+pub use shared::{Records, Unfinished, has_started};
+pub use streams::Tasks;
+
+described! {
+    /// A group in a list. Older brokers do not tell type and state.
+    #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+    pub struct ListedGroup {
+        /// Its id.
+        pub group: String,
+        /// classic, consumer, share or streams.
+        pub r#type: Option<String>,
+        /// What its members speak, such as consumer or connect.
+        pub protocol: Option<String>,
+        /// As Kafka's tools write it.
+        pub state: Option<String>,
+        /// The broker that has listed it.
+        #[serde(skip)]
+        pub coordinator: NodeId,
+    }
+}
+
+/// The groups in these states, or without any all, by id.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`ClientError::Refused`] by any broker.
+pub fn list(client: &mut Client, states: &[String]) -> ClientResult<Vec<ListedGroup>> {
+    let call = calls::list_groups(states);
+    let told = |cell: String| (!cell.is_empty()).then_some(cell);
+    let mut groups = Vec::new();
+    for node in client.nodes()? {
+        let what = format!("list the groups of broker {}", node.0);
+        let listed = client.call(Target::Broker(node), &call)?.or_refused(what)?;
+        groups.extend(listed.into_iter().map(|it| ListedGroup {
+            group: it.id,
+            r#type: told(it.kind),
+            protocol: told(it.protocol),
+            state: told(it.state),
+            coordinator: node,
+        }));
+    }
+    groups.sort();
+    // Through a forwarding listener, as in the console, each broker lists the groups of all.
+    groups.dedup_by(|a, b| a.group == b.group);
+    Ok(groups)
+}
+
+/// Deletes groups without members, and their offsets.
+///
+/// # Errors
+/// Those of [`call_coordinator`].
+pub fn delete(client: &mut Client, groups: &[String]) -> ClientResult<Outcomes> {
+    let mut outcomes = Vec::new();
+    for group in groups {
+        let request = DeleteGroupsRequest::default().with_groups_names(vec![wire_group(group)]);
+        let answer = call_coordinator(client, group, &request, |answer| {
+            answer.results.iter().map(|it| it.error_code).collect()
+        })?;
+        let results = answer.results.iter();
+        outcomes.extend(results.map(|it| outcome("delete group", group, it.error_code, None)));
+    }
+    Ok(outcomes)
+}
+
+/// Whether a group could be deleted now, permissions aside.
+///
+/// # Errors
+/// Those of [`call_coordinator`], and [`ClientError::Refused`] for a group that is not there or has members.
+pub fn check_deletion(client: &mut Client, group: &str) -> ClientResult<()> {
+    match describe::ask(client, group)?.members.is_empty() {
+        true => Ok(()),
+        false => outcome("delete group", group, ErrorCode::NonEmptyGroup.code(), None).1,
+    }
+}
+
+/// `None` from an older broker, which has no groups of the type that was asked for.
+fn if_served<T>(answer: ClientResult<T>) -> ClientResult<Option<T>> {
+    match answer {
+        Err(ClientError::Unsupported { .. }) => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+/// Whether a code says that there is no group of the type that was asked for, or that the cluster has none at all.
+fn is_of_no_group(code: i16) -> bool {
+    code == ErrorCode::GroupIdNotFound.code() || code == ErrorCode::UnsupportedVersion.code()
+}
+
+/// A committed offset.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Committed {
+    topic: TopicName,
+    partition: i32,
+    offset: i64,
+}
+
+/// Everything that a group has committed, by topic and partition.
+fn committed(client: &mut Client, group: &str) -> ClientResult<Vec<Committed>> {
+    let request = calls::fetch_offsets(group, None);
+    let answer = call_coordinator(client, group, &request, |answer| vec![answer.error_code])?;
+    let what = &format!("read the offsets of group {group}");
+    let found = answer.committed().or_refused(what)?.into_iter().map(|it| {
+        Ok(Committed {
+            topic: TopicName::new(&it.topic).map_err(|error| ClientError::cannot(what, error))?,
+            partition: it.partition,
+            offset: it.offset,
+        })
+    });
+    found.collect()
+}

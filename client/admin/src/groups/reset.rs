@@ -1,0 +1,336 @@
+//! Moves a group that nobody is a member of.
+
+use std::collections::BTreeSet;
+use std::str::FromStr;
+
+use chronik_client::{
+    Client, ClientError, ClientResult, call_coordinator, described, no_such_partition, now_ms,
+    parse_offset, parse_partition, parse_period_ms, parse_topic,
+};
+use chronik_client_core::calls::{
+    self, CommittedOffset, EARLIEST, IfMissing, LATEST, PartitionName,
+};
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName, calendar};
+use serde::Serialize;
+
+use super::offsets::stored;
+use super::{Committed, Group, describe, shared};
+use crate::known_offsets::KnownOffsets;
+
+/// A place in each partition: where a group goes, a reader starts, or a log is to begin.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResetTo {
+    /// The log start offset.
+    Earliest,
+    /// The high watermark.
+    Latest,
+    /// This offset.
+    Offset(Offset),
+    /// So many offsets before the end.
+    BeforeEnd(i64),
+    /// So many records from where it is.
+    Shift(i64),
+    /// The first record at or after this time, in ms.
+    Time(i64),
+    /// The first record that was made at most so many ms ago.
+    Age(i64),
+}
+
+/// A topic, or some of its partitions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicSelection {
+    /// The topic.
+    pub topic: TopicName,
+    /// Its partitions; empty for all.
+    pub partitions: Vec<PartitionIndex>,
+}
+
+impl ResetTo {
+    /// The offset in one partition. `offset_at` is [`chronik_client::list_offset`] for it, and `from` is where a group stands. An offset that was
+    /// given, or shifted, may lie outside of the log.
+    ///
+    /// # Errors
+    /// Those of `offset_at`.
+    pub fn resolve(
+        self,
+        now_ms: i64,
+        from: Option<i64>,
+        mut offset_at: impl FnMut(i64) -> ClientResult<Offset>,
+    ) -> ClientResult<Offset> {
+        let time_ms = match self {
+            Self::Earliest => return offset_at(EARLIEST),
+            Self::Latest => return offset_at(LATEST),
+            Self::Offset(offset) => return Ok(offset),
+            Self::Shift(by) => return Ok(Offset(from.unwrap_or(0).saturating_add(by))),
+            Self::BeforeEnd(count) => {
+                let offset = Offset(offset_at(LATEST)?.0.saturating_sub(count));
+                return Ok(offset.max(offset_at(EARLIEST)?));
+            }
+            Self::Time(time_ms) => time_ms,
+            Self::Age(age_ms) => now_ms.saturating_sub(age_ms),
+        };
+        // The end comes first, or a record that arrives in between would count as older.
+        let end = offset_at(LATEST)?;
+        // Smaller numbers have other meanings.
+        let found = offset_at(time_ms.max(0))?;
+        Ok(if found.0 < 0 { end } else { found })
+    }
+}
+
+impl FromStr for ResetTo {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let number = |text| parse_offset(text).ok();
+        let place = match (text, text.split_at_checked(1)) {
+            ("earliest" | "beginning" | "start", _) => Some(Self::Earliest),
+            ("latest" | "end", _) => Some(Self::Latest),
+            (_, Some(("@", ms))) => number(ms).map(|it| Self::Time(it.0)),
+            (_, Some(("-", back))) => (number(back).map(|it| Self::BeforeEnd(it.0)))
+                .or_else(|| parse_period_ms(back).ok().map(Self::Age)),
+            _ => (number(text).map(Self::Offset)).or_else(|| calendar::parse(text).map(Self::Time)),
+        };
+        place.ok_or("expected a number from 0, earliest, latest, -5 for five before the end, or a time: -30m, -7d, 2026-03-01T12:30:00, @MILLISECONDS")
+    }
+}
+
+impl TopicSelection {
+    /// All partitions of a topic.
+    #[must_use]
+    pub fn whole(topic: &TopicName) -> Self {
+        let (topic, partitions) = (topic.clone(), Vec::new());
+        Self { topic, partitions }
+    }
+
+    /// Whether it means this partition.
+    #[must_use]
+    pub fn contains(&self, topic: &str, partition: i32) -> bool {
+        self.topic.as_str() == topic
+            && (self.partitions.is_empty() || self.partitions.contains(&PartitionIndex(partition)))
+    }
+
+    /// The partitions of all these, each once and in their order.
+    ///
+    /// # Errors
+    /// Those of [`Client::topic`], and [`ClientError::Usage`] for a partition that is not there.
+    pub fn resolve(client: &mut Client, all: &[Self]) -> ClientResult<Vec<PartitionName>> {
+        let mut selected = Vec::new();
+        for Self { topic, partitions } in all {
+            let known = client.topic(topic, IfMissing::Fail)?;
+            if let Some(index) = partitions.iter().find(|it| known.partition(**it).is_none()) {
+                return Err(no_such_partition(&known, *index));
+            }
+            let indexes = match partitions.is_empty() {
+                true => known.partitions.iter().map(|it| it.index).collect(),
+                false => partitions.clone(),
+            };
+            selected.extend(indexes.into_iter().map(|index| (topic.clone(), index)));
+        }
+        let mut seen = BTreeSet::new();
+        selected.retain(|it| seen.insert(it.clone()));
+        Ok(selected)
+    }
+}
+
+impl FromStr for TopicSelection {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let (topic, partitions) = match text.split_once(':') {
+            None => (text, Vec::new()),
+            Some((topic, list)) => {
+                let partitions = list.split(',').map(parse_partition);
+                (topic, partitions.collect::<Result<_, _>>()?)
+            }
+        };
+        let topic = parse_topic(topic)?;
+        Ok(Self { topic, partitions })
+    }
+}
+
+described! {
+    /// One partition and where the group goes.
+    #[derive(Debug, Serialize)]
+    pub struct Move {
+        /// The topic.
+        pub topic: String,
+        /// The partition.
+        pub partition: i32,
+        /// Null if the group has committed nothing. Of a share group, its start offset.
+        pub committed: Option<i64>,
+        /// Where the group goes on.
+        pub new: i64,
+        /// reset or dry run.
+        pub result: &'static str,
+    }
+}
+
+/// Moves the group in these topics, or without any in all partitions that it has committed. Unless `execute`, it only says how.
+///
+/// # Errors
+/// Those of [`call_coordinator`] and [`chronik_client::list_offset`]; [`ClientError::Usage`] for a partition that is not there, or has nothing to
+/// shift; [`ClientError::Refused`] for a group with members.
+pub fn reset(
+    client: &mut Client,
+    group: &str,
+    topics: &[TopicSelection],
+    to: ResetTo,
+    execute: bool,
+) -> ClientResult<Vec<Move>> {
+    let select = |client: &mut _, offsets: &_| select(client, offsets, topics, to);
+    reset_selected(client, group, false, &select, execute)
+}
+
+/// The same for a share group. One that is not there is created.
+///
+/// # Errors
+/// As [`reset`]; [`ClientError::Usage`] for a group of another type.
+pub fn reset_shared(
+    client: &mut Client,
+    group: &str,
+    topics: &[TopicSelection],
+    to: ResetTo,
+    execute: bool,
+) -> ClientResult<Vec<Move>> {
+    let select = |client: &mut _, offsets: &_| select(client, offsets, topics, to);
+    reset_selected(client, group, true, &select, execute)
+}
+
+/// Moves the group to another offset in each partition. With `as_share` it is like [`reset_shared`].
+///
+/// # Errors
+/// As [`reset_shared`].
+pub fn reset_each(
+    client: &mut Client,
+    group: &str,
+    offsets: &[CommittedOffset],
+    as_share: bool,
+    execute: bool,
+) -> ClientResult<Vec<Move>> {
+    let select = |client: &mut Client, _: &_| {
+        let mut targets = Vec::new();
+        for it in offsets {
+            let one = TopicSelection {
+                topic: parse_topic(&it.topic).map_err(ClientError::Usage)?,
+                partitions: vec![PartitionIndex(it.partition)],
+            };
+            targets.extend(select(
+                client,
+                &[],
+                &[one],
+                ResetTo::Offset(Offset(it.offset)),
+            )?);
+        }
+        Ok(targets)
+    };
+    reset_selected(client, group, as_share, &select, execute)
+}
+
+type Targets = Vec<(PartitionName, ResetTo)>;
+
+/// `select` is given the offsets that the group has.
+fn reset_selected(
+    client: &mut Client,
+    group: &str,
+    as_share: bool,
+    select: &dyn Fn(&mut Client, &[Committed]) -> ClientResult<Targets>,
+    execute: bool,
+) -> ClientResult<Vec<Move>> {
+    if as_share {
+        check_share(client, group)?;
+    }
+    let is_share = as_share || shared::ask(client, group)?.is_some();
+    let offsets = stored(client, group, is_share)?;
+    let targets = select(client, &offsets)?;
+    let moves = plan(client, &offsets, targets, execute)?;
+    match (execute, is_share) {
+        (true, true) => shared::alter(group, &moves, client)?,
+        (true, false) => commit(group, &moves, client)?,
+        (false, _) => {}
+    }
+    Ok(moves)
+}
+
+fn check_share(client: &mut Client, group: &str) -> ClientResult<()> {
+    match describe::ask(client, group).map(|it| it.r#type) {
+        Ok(Group::SHARE) => Ok(()),
+        Ok(kind) => {
+            let why = format!("--share is for share groups, and {group} is a {kind} group");
+            Err(ClientError::Usage(why))
+        }
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn select(
+    client: &mut Client,
+    offsets: &[Committed],
+    topics: &[TopicSelection],
+    to: ResetTo,
+) -> ClientResult<Targets> {
+    let name = |it: &Committed| (it.topic.clone(), PartitionIndex(it.partition));
+    let names = match topics.is_empty() {
+        true => offsets.iter().map(name).collect(),
+        false => TopicSelection::resolve(client, topics)?,
+    };
+    Ok(names.into_iter().map(|it| (it, to)).collect())
+}
+
+/// The new offsets are kept within what each partition has.
+fn plan(
+    client: &mut Client,
+    offsets: &[Committed],
+    targets: Targets,
+    execute: bool,
+) -> ClientResult<Vec<Move>> {
+    // One time for all partitions.
+    let now_ms = now_ms();
+    let mut moves = Vec::with_capacity(targets.len());
+    let mut known = KnownOffsets::default();
+    for ((topic, partition), to) in targets {
+        let place =
+            offsets.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic, partition.0)));
+        let from = place
+            .ok()
+            .map(|place| offsets[place].offset)
+            .filter(|it| *it >= 0);
+        if from.is_none() && matches!(to, ResetTo::Shift(_)) {
+            return Err(ClientError::Usage(format!(
+                "{topic} [{}] has no committed offset to shift: use --to-earliest, --to-latest or --to-offset",
+                partition.0
+            )));
+        }
+        let mut offset_at = |time_ms| known.require(client, (&topic, partition), time_ms);
+        let (start, end) = (offset_at(EARLIEST)?, offset_at(LATEST)?);
+        moves.push(Move {
+            topic: topic.to_string(),
+            partition: partition.0,
+            committed: from,
+            new: to.resolve(now_ms, from, offset_at)?.min(end).max(start).0,
+            result: if execute { "reset" } else { "dry run" },
+        });
+    }
+    Ok(moves)
+}
+
+pub(super) fn commit(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {
+    let offsets = moves.iter().map(|it| CommittedOffset {
+        topic: it.topic.clone(),
+        partition: it.partition,
+        offset: it.new,
+        metadata: String::new(),
+    });
+    let call = calls::commit_offsets(group, None, &Vec::from_iter(offsets));
+    let failed = call_coordinator(client, group, &call, Vec::clone)?;
+    let what = format!("reset the offsets of group {group}");
+    match failed.first().copied() {
+        None => Ok(()),
+        // A group with members answers so: they would overwrite what is set here.
+        Some(code) if code == ErrorCode::UnknownMemberId.code() => {
+            let next = ". Stop its consumers first; see them with: group describe";
+            Err(ClientError::cannot(what, "it has members").advising(next))
+        }
+        Some(code) => Err(ClientError::refused(what, code, None)),
+    }
+}

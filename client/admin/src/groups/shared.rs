@@ -1,0 +1,297 @@
+//! Share groups: their start offsets, and what the leaders know of their unfinished records.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use chronik_client::shape::Shape;
+use chronik_client::{
+    Client, ClientError, ClientResult, OrRefused, call_coordinator, check, described, now_ms,
+};
+use chronik_client_core::Target;
+use chronik_client_core::calls::{self, IfMissing, wire_group};
+use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
+use chronik_protocol::ApiKey;
+use chronik_protocol::messages::ShareGroupDescribeRequest;
+use chronik_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
+use chronik_protocol::own::OwnRequest;
+use chronik_protocol::own::shares::{
+    Field, RangeState, RecordRange, SharedPartition, SharesRequest, SharesResponse,
+};
+use serde::Serialize;
+
+use super::{Committed, Group, GroupMember, Move, Position};
+
+/// Enough ranges to find the oldest record, and to show all of a partition with the default number of locks.
+const MAX_RANGES: u32 = 2_000;
+/// A leader answers from memory. One that takes longer is left out.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+described! {
+    /// The unfinished records of one partition, as its leader knows them.
+    #[derive(Debug, Serialize)]
+    pub struct Unfinished {
+        /// Of a share group: about how old its oldest unfinished record is.
+        pub oldest_age_ms: Option<i64>,
+        /// Records that its members hold.
+        pub held: u64,
+        /// Records that wait for the end of a back-off.
+        pub delayed: u64,
+        /// Records that were deleted before they were finished, since the leader began to serve the group.
+        pub expired: u64,
+        /// Records that wait to be written as dead letters.
+        pub dead_letters: u64,
+        /// Why that does not succeed.
+        pub dead_letter_error: Option<String>,
+        /// Those that were delivered before, by offset. They are not in the JSON of the partition.
+        #[serde(skip)]
+        pub records: Vec<Records>,
+    }
+}
+
+described! {
+    /// Neighbouring unfinished records in one state.
+    #[derive(Debug, Clone, Serialize)]
+    pub struct Records {
+        /// The topic.
+        pub topic: String,
+        /// The partition.
+        pub partition: i32,
+        /// The first offset.
+        pub first: i64,
+        /// The last offset.
+        pub last: i64,
+        /// What they wait for.
+        pub state: &'static str as Shape::Word(&["available", "held", "delayed", "archiving"]),
+        /// Deliveries so far.
+        pub attempts: i16,
+        /// The time until the lock or the back-off ends.
+        pub left_ms: Option<i64>,
+        /// Who holds them.
+        pub member: Option<String>,
+        /// Of that member.
+        pub client_id: Option<String>,
+        /// Of that member.
+        pub host: Option<String>,
+    }
+}
+
+impl Group {
+    /// Of a share group, the unfinished records that were delivered before, by partition and offset.
+    pub fn records(&self) -> impl Iterator<Item = &Records> {
+        let partitions = self
+            .partitions
+            .iter()
+            .filter_map(|it| it.unfinished.as_ref());
+        partitions.flat_map(|it| &it.records)
+    }
+}
+
+impl Position {
+    /// Of a share group, the oldest unfinished records, if they were delivered before.
+    #[must_use]
+    pub fn oldest(&self) -> Option<&Records> {
+        self.unfinished.as_ref()?.records.first()
+    }
+}
+
+/// The group without its partitions; `None` if there is no share group of this name.
+pub(super) fn ask(client: &mut Client, name: &str) -> ClientResult<Option<Group>> {
+    let request = ShareGroupDescribeRequest::default().with_group_ids(vec![wire_group(name)]);
+    let answer = call_coordinator(client, name, &request, |answer| {
+        answer.groups.iter().map(|group| group.error_code).collect()
+    });
+    let group = super::if_served(answer)?.and_then(|it| it.groups.into_iter().next());
+    let Some(group) = group.filter(|it| !super::is_of_no_group(it.error_code)) else {
+        return Ok(None);
+    };
+    let what = format_args!("describe group {name}");
+    check(group.error_code, group.error_message.as_deref(), what)?;
+    Ok(Some(of_share(name, &group)))
+}
+
+fn of_share(name: &str, group: &DescribedGroup) -> Group {
+    let member = |member: &Member| {
+        let topics = member.assignment.topic_partitions.iter();
+        let assigned = topics.flat_map(|topic| {
+            let indexes = topic.partitions.iter();
+            indexes.map(|index| (topic.topic_name.to_string(), *index))
+        });
+        GroupMember {
+            member: member.member_id.to_string(),
+            client_id: member.client_id.to_string(),
+            host: member.client_host.to_string(),
+            partitions: assigned.collect(),
+            tasks: None,
+        }
+    };
+    Group {
+        group: name.to_owned(),
+        r#type: Group::SHARE,
+        state: group.group_state.to_string(),
+        assignor: group.assignor_name.to_string(),
+        members: group.members.iter().map(member).collect(),
+        ..Group::default()
+    }
+}
+
+/// The start offset and the lag of each partition of the group, by topic and partition. Either is -1 where it is not known.
+pub(super) fn starts(client: &mut Client, group: &str) -> ClientResult<Vec<(Committed, i64)>> {
+    let request = calls::describe_share_offsets(group);
+    let answer = call_coordinator(client, group, &request, |answer| {
+        let topics = answer.groups.iter().flat_map(|it| &it.topics);
+        let of_partitions = topics.flat_map(|it| &it.partitions).map(|it| it.error_code);
+        answer
+            .groups
+            .iter()
+            .map(|it| it.error_code)
+            .chain(of_partitions)
+            .collect()
+    })?;
+    let what = &format!("read the offsets of group {group}");
+    let mut found = Vec::new();
+    let missing = ErrorCode::GroupIdNotFound.code();
+    for group in answer.groups.iter().filter(|it| it.error_code != missing) {
+        check(group.error_code, group.error_message.as_deref(), what)?;
+        for topic in &group.topics {
+            let name = TopicName::new(&topic.topic_name);
+            let name = name.map_err(|error| ClientError::cannot(what, error))?;
+            for partition in &topic.partitions {
+                check(
+                    partition.error_code,
+                    partition.error_message.as_deref(),
+                    what,
+                )?;
+                let start = Committed {
+                    topic: name.clone(),
+                    partition: partition.partition_index,
+                    offset: partition.start_offset,
+                };
+                found.push((start, partition.lag));
+            }
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Whether a share group has a start offset in any partition of a topic.
+///
+/// # Errors
+/// Those of [`call_coordinator`].
+pub fn has_started(client: &mut Client, group: &str, topic: &TopicName) -> ClientResult<bool> {
+    let all = starts(client, group)?;
+    Ok(all
+        .iter()
+        .any(|(it, _)| it.topic == *topic && it.offset >= 0))
+}
+
+/// Adds what the leaders know. A partition goes without if its leader does not answer, or is not of Chronik.
+pub(super) fn add_unfinished(client: &mut Client, group: &mut Group) {
+    let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+    for position in &mut group.partitions {
+        if let Some((leader, partition)) = place_of(client, position) {
+            by_leader
+                .entry(leader)
+                .or_default()
+                .push((partition, position));
+        }
+    }
+    for (node, positions) in by_leader {
+        let partitions = positions
+            .iter()
+            .map(|(partition, it)| (*partition, Offset(it.committed.unwrap_or(-1))));
+        let request = SharesRequest {
+            node,
+            group: group.group.clone(),
+            partitions: partitions.collect(),
+            max_ranges: MAX_RANGES,
+        };
+        let request = OwnRequest::<{ ApiKey::Shares.code() }>(request.encode());
+        let answer = client.call_within(
+            Target::Broker(node),
+            &request,
+            PATIENCE.min(client.timeout()),
+        );
+        let told = answer
+            .ok()
+            .and_then(|it| SharesResponse::decode(&it.0).ok()?.ok());
+        for ((_, position), told) in positions.into_iter().zip(told.unwrap_or_default()) {
+            position.unfinished = told.ok().map(|it| unfinished(it, position, &group.members));
+        }
+    }
+}
+
+fn place_of(client: &mut Client, position: &Position) -> Option<(NodeId, TopicPartition)> {
+    // A topic without an end is gone.
+    position.end?;
+    let topic = client
+        .topic(&TopicName::new(&position.topic).ok()?, IfMissing::Fail)
+        .ok()?;
+    let partition = PartitionIndex(position.partition);
+    let leader = topic
+        .partitions
+        .iter()
+        .find(|it| it.index == partition)?
+        .leader?;
+    let topic_id = topic.id;
+    Some((
+        leader,
+        TopicPartition {
+            topic_id,
+            partition,
+        },
+    ))
+}
+
+fn unfinished(told: SharedPartition, position: &Position, members: &[GroupMember]) -> Unfinished {
+    let records = |range: RecordRange| {
+        let (state, left_ms, member) = match range.state {
+            RangeState::Available => ("available", None, None),
+            RangeState::Held { member, left_ms } => ("held", Some(left_ms), Some(member)),
+            RangeState::Delayed { left_ms } => ("delayed", Some(left_ms), None),
+            RangeState::Archiving => ("archiving", None, None),
+        };
+        let holder = members
+            .iter()
+            .find(|it| Some(&it.member) == member.as_ref());
+        Records {
+            topic: position.topic.clone(),
+            partition: position.partition,
+            first: range.first.0,
+            last: range.last.0,
+            state,
+            attempts: range.attempts,
+            left_ms,
+            client_id: holder.map(|it| it.client_id.clone()),
+            host: holder.map(|it| it.host.clone()),
+            member,
+        }
+    };
+    Unfinished {
+        oldest_age_ms: told
+            .start_timestamp_ms
+            .map(|at| now_ms().saturating_sub(at).max(0)),
+        held: told.held,
+        delayed: told.delayed,
+        expired: told.expired,
+        dead_letters: told.dead_letters,
+        dead_letter_error: told.trouble,
+        records: told.ranges.into_iter().map(records).collect(),
+    }
+}
+
+/// Sets start offsets. The group forgets which later records were finished, and how often they were delivered.
+pub(super) fn alter(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {
+    let starts = moves.iter().map(|it| calls::ShareStart {
+        topic: &it.topic,
+        partition: it.partition,
+        offset: it.new,
+        ranges: None,
+    });
+    let call = calls::alter_share_offsets(group, &Vec::from_iter(starts));
+    let errors = call_coordinator(client, group, &call, |errors| {
+        errors.iter().map(|it| it.code).collect()
+    })?;
+    let what = format!("reset the offsets of group {group}");
+    errors.into_iter().try_for_each(Err).or_refused(what)
+}

@@ -1,0 +1,294 @@
+//! Users of SCRAM (KIP-554). A password is salted here, and is never sent.
+
+mod import;
+
+use std::num::NonZeroU32;
+
+use bytes::Bytes;
+use chronik_client::{Client, ClientError, ClientResult, described, plain};
+use chronik_client_core::check;
+use chronik_model::ErrorCode;
+use chronik_protocol::messages::alter_user_scram_credentials_request::{
+    ScramCredentialDeletion, ScramCredentialUpsertion,
+};
+use chronik_protocol::messages::{
+    AlterUserScramCredentialsRequest, DescribeUserScramCredentialsRequest,
+};
+pub use chronik_security::sasl::{DEFAULT_ITERATIONS, ITERATIONS};
+use chronik_security::sasl::{Mechanism, ScramCredential, ScramHash};
+use clap::Args;
+use ring::{digest, pbkdf2};
+use serde::Serialize;
+
+use super::words::{Word, Words};
+use super::{not_found, settle, text};
+
+pub use import::{Keys, check_import, check_keys, import, mechanisms_of};
+
+/// Kafka's `ScramMechanism`.
+pub const MECHANISMS: Words = Words {
+    first: ScramHash::Sha256.code(),
+    names: &[
+        Mechanism::Scram(ScramHash::Sha256).name(),
+        Mechanism::Scram(ScramHash::Sha512).name(),
+    ],
+};
+
+described! {
+    /// One way for a user to log in.
+    #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+    pub struct Credential {
+        /// The name, without `User:`.
+        pub user: String,
+        /// One of [`MECHANISMS`].
+        pub mechanism: Word,
+        /// Rounds of PBKDF2.
+        pub iterations: u32,
+    }
+}
+
+/// How a password is stored.
+#[derive(Debug, Clone, Default, Args)]
+pub struct Salting {
+    /// Let the user authenticate by this mechanism only, repeatable; without it a new user gets both, and another keeps its own.
+    #[arg(long, value_parser = MECHANISMS)]
+    pub mechanism: Vec<Word>,
+    /// Rounds of hashing, from 4096 to 16384; without it a new user gets 8192, and another keeps its own.
+    #[arg(long, value_name = "COUNT")]
+    pub iterations: Option<u32>,
+}
+
+/// The credentials of all users, by name.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`ClientError::Refused`] without Describe on the cluster.
+pub fn list(client: &mut Client) -> ClientResult<Vec<Credential>> {
+    // Null also means all users, but Kafka does not answer when it refuses that.
+    let request = DescribeUserScramCredentialsRequest::default().with_users(Some(Vec::new()));
+    let answer = settle(client, "list the users", &request, |it| {
+        check(it.error_code, it.error_message.as_deref()).map(|()| it)
+    })?;
+    let all = answer.results.iter().flat_map(|result| {
+        result.credential_infos.iter().map(|it| Credential {
+            user: result.user.to_string(),
+            mechanism: MECHANISMS.name(it.mechanism),
+            iterations: it.iterations.unsigned_abs(),
+        })
+    });
+    let mut all: Vec<_> = all.collect();
+    all.sort();
+    Ok(all)
+}
+
+/// Makes a new user.
+///
+/// # Errors
+/// As [`set_password`], but `DUPLICATE_RESOURCE` for a user that exists.
+pub fn create(
+    client: &mut Client,
+    user: &str,
+    password: &str,
+    salting: &Salting,
+) -> ClientResult<()> {
+    check_name(user)?;
+    let what = format!("create user {}", plain(user));
+    if !credentials_of(client, user)?.is_empty() {
+        let code = ErrorCode::DuplicateResource.code();
+        let error = ClientError::refused(what, code, Some("it exists already"));
+        return Err(error.advising(". Change its password with: user set-password"));
+    }
+    store(client, &what, (user, password), salting, &[])
+}
+
+/// Gives a user a new password. The old one is valid under no mechanism afterwards.
+///
+/// # Errors
+/// Those of [`Client::call`]; [`ClientError::Usage`] for an empty password or wrong iterations; [`ClientError::Refused`] without
+/// Alter on the cluster, and with `RESOURCE_NOT_FOUND`. A request changes one mechanism: the error names the first that failed.
+pub fn set_password(
+    client: &mut Client,
+    user: &str,
+    password: &str,
+    salting: &Salting,
+) -> ClientResult<()> {
+    let what = format!("set the password of user {}", plain(user));
+    let old = existing(client, &what, user)?;
+    store(client, &what, (user, password), salting, &old)
+}
+
+/// Removes all credentials of a user. Its ACLs and quotas stay.
+///
+/// # Errors
+/// Those of [`Client::call`]; [`ClientError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND`.
+/// [`ClientError::Usage`] for the client's own user, who may be the only administrator.
+pub fn delete(client: &mut Client, user: &str) -> ClientResult<()> {
+    delete_or_check(client, user, false)
+}
+
+/// The same, but with `dry_run` it only checks that the user is there.
+pub fn delete_or_check(client: &mut Client, user: &str, dry_run: bool) -> ClientResult<()> {
+    if client.login().scram_user() == Some(user) {
+        let user = plain(user);
+        let why = format!(
+            "you are authenticated as {user}: authenticate as another user to delete this one"
+        );
+        return Err(ClientError::Usage(why));
+    }
+    let what = format!("delete user {}", plain(user));
+    let old = existing(client, &what, user)?;
+    if dry_run {
+        return Ok(());
+    }
+    old.iter().try_for_each(|it| remove(client, &what, it))
+}
+
+/// ACLs name a principal. Users and quotas take the bare name, and one with the type before it would match nobody.
+///
+/// # Errors
+/// [`ClientError::Usage`] for such a name.
+pub fn check_name(user: &str) -> ClientResult<()> {
+    user.strip_prefix("User:").map_or(Ok(()), |name| {
+        let why = format!("only ACLs have User: before a name: write {}", plain(name));
+        Err(ClientError::Usage(why))
+    })
+}
+
+fn credentials_of(client: &mut Client, user: &str) -> ClientResult<Vec<Credential>> {
+    let all = list(client)?.into_iter();
+    Ok(all.filter(|it| it.user == user).collect())
+}
+
+fn existing(client: &mut Client, what: &str, user: &str) -> ClientResult<Vec<Credential>> {
+    let found = credentials_of(client, user)?;
+    if found.is_empty() {
+        let next = ". See the users of SCRAM with: user list";
+        return Err(not_found(what, "there is no such user", next));
+    }
+    Ok(found)
+}
+
+fn store(
+    client: &mut Client,
+    what: &str,
+    (user, password): (&str, &str),
+    salting: &Salting,
+    old: &[Credential],
+) -> ClientResult<()> {
+    if password.is_empty() {
+        return Err(ClientError::Usage("the password is empty".to_owned()));
+    }
+    if salting
+        .iterations
+        .is_some_and(|it| !ITERATIONS.contains(&it))
+    {
+        let (least, most) = ITERATIONS.into_inner();
+        return Err(ClientError::Usage(format!(
+            "iterations must be from {least} to {most}"
+        )));
+    }
+    let mut stored = Vec::new();
+    for hash in ScramHash::ALL {
+        let mechanism = MECHANISMS.name(hash.code());
+        let before = old.iter().find(|it| it.mechanism == mechanism);
+        let is_wanted = match salting.mechanism.is_empty() {
+            true => old.is_empty() || before.is_some(),
+            false => salting.mechanism.contains(&mechanism),
+        };
+        if is_wanted {
+            let kept = before
+                .map(|it| it.iterations)
+                .filter(|it| ITERATIONS.contains(it));
+            let iterations = salting.iterations.or(kept).unwrap_or(DEFAULT_ITERATIONS);
+            let new = Credential {
+                user: user.to_owned(),
+                mechanism,
+                iterations,
+            };
+            upsert(client, what, &new, password)?;
+            stored.push(mechanism);
+        }
+    }
+    let mut others = old.iter().filter(|it| !stored.contains(&it.mechanism));
+    others.try_for_each(|it| remove(client, what, it))
+}
+
+/// Stores one credential, and leaves the user's other one. `what` ends the word "cannot" in an error.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`ClientError::Refused`] without Alter on the cluster.
+pub fn upsert(
+    client: &mut Client,
+    what: &str,
+    new: &Credential,
+    password: &str,
+) -> ClientResult<()> {
+    let what = format!("{what} for {}", new.mechanism);
+    let hash = ScramHash::ALL
+        .into_iter()
+        .find(|it| it.code() == MECHANISMS.code(new.mechanism));
+    let hash = hash.ok_or_else(|| ClientError::cannot(&what, "there is no such mechanism"))?;
+    let new = salted(hash, password, new.iterations)?.with_name(text(&new.user));
+    alter(
+        client,
+        &what,
+        &AlterUserScramCredentialsRequest::default().with_upsertions(vec![new]),
+    )
+}
+
+fn salted(
+    hash: ScramHash,
+    password: &str,
+    iterations: u32,
+) -> ClientResult<ScramCredentialUpsertion> {
+    let mut random = [0; 32];
+    getrandom::fill(&mut random).map_err(|error| ClientError::cannot("make a salt", error))?;
+    // A salt of another form than the server's own would tell a stranger that this user exists.
+    let salt = ScramCredential::of_password(hash, &[], &random, 1).salt;
+    let (algorithm, length) = match hash {
+        ScramHash::Sha256 => (pbkdf2::PBKDF2_HMAC_SHA256, digest::SHA256_OUTPUT_LEN),
+        ScramHash::Sha512 => (pbkdf2::PBKDF2_HMAC_SHA512, digest::SHA512_OUTPUT_LEN),
+    };
+    let rounds = NonZeroU32::new(iterations).unwrap_or(NonZeroU32::MIN);
+    let mut salted = vec![0; length];
+    pbkdf2::derive(
+        algorithm,
+        rounds,
+        salt.expose(),
+        password.as_bytes(),
+        &mut salted,
+    );
+    Ok(ScramCredentialUpsertion::default()
+        .with_mechanism(hash.code())
+        .with_iterations(iterations.cast_signed())
+        .with_salt(Bytes::copy_from_slice(salt.expose()))
+        .with_salted_password(salted.into()))
+}
+
+/// Removes one credential.
+///
+/// # Errors
+/// As [`upsert`].
+pub fn remove(client: &mut Client, what: &str, old: &Credential) -> ClientResult<()> {
+    let deletion = ScramCredentialDeletion::default()
+        .with_name(text(&old.user))
+        .with_mechanism(MECHANISMS.code(old.mechanism));
+    let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
+    alter(client, &format!("{what} for {}", old.mechanism), &request)
+}
+
+fn alter(
+    client: &mut Client,
+    what: &str,
+    request: &AlterUserScramCredentialsRequest,
+) -> ClientResult<()> {
+    settle(client, what, request, |answer| {
+        let results = answer.results.iter();
+        results
+            // A deletion may have taken effect in an attempt whose answer was lost.
+            .filter(|it| it.error_code != ErrorCode::ResourceNotFound.code())
+            .try_for_each(|it| check(it.error_code, it.error_message.as_deref()))
+    })
+}
+
+#[cfg(test)]
+mod tests;
