@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_messages::{Client, ConnectionId, Pieces};
+use chronik_messages::{Client, ConnectionId, ReplyPieces};
 use chronik_model::{Mono, mutant};
 
 use super::fetch::share::Lent;
@@ -140,7 +140,7 @@ impl Connection {
     }
 
     /// Puts a reply into the slot of its request.
-    pub(super) fn answer(&mut self, request: u64, pieces: Pieces) {
+    pub(super) fn answer(&mut self, request: u64, pieces: ReplyPieces) {
         assert!(!pieces.is_empty(), "a reply has at least a header");
         self.ready_bytes += pieces.len();
         let slot = self
@@ -158,7 +158,7 @@ impl Connection {
     }
 
     /// The next reply in request order, once it is there.
-    pub(super) fn take_ready(&mut self) -> Option<Pieces> {
+    pub(super) fn take_ready(&mut self) -> Option<ReplyPieces> {
         while self.overtaken > 0 && matches!(self.slots.front(), Some(Slot::Sent)) {
             self.slots.pop_front();
             self.overtaken -= 1;

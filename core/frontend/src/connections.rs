@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_messages::{Client, ConnectionId, FrontendId, Pieces, Ticket};
+use chronik_messages::{Client, ConnectionId, FrontendId, ReplyPieces, Ticket};
 
 use crate::api::HandlerError;
 use crate::connection::Connection;
@@ -111,14 +111,14 @@ impl Connections {
 
     /// Takes the next slot of a connection for a reply that is there at once.
     pub(crate) fn reply(&mut self, id: ConnectionId, frame: Bytes) {
-        self.push(id, Slot::Ready(Pieces::One(frame)));
+        self.push(id, Slot::Ready(ReplyPieces::One(frame)));
     }
 
     /// Fills a slot with its reply.
     pub(crate) fn fill(
         &mut self,
         ticket: Ticket,
-        reply: Result<Pieces, HandlerError>,
+        reply: Result<ReplyPieces, HandlerError>,
         out: &mut Vec<FrontendOutput>,
     ) {
         let id = ticket.connection;

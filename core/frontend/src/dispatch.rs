@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use chronik_controller::ControllerRequest;
-use chronik_messages::{Asker, ConnectionId, Permissions, Pieces, QuorumInput, Ticket};
+use chronik_messages::{Asker, ConnectionId, Permissions, QuorumInput, ReplyPieces, Ticket};
 use chronik_model::Now;
 use chronik_protocol::calls::is_call;
 use chronik_protocol::{ApiKey, RequestHeader};
@@ -225,7 +225,8 @@ impl Frontend {
                     .context(now, &self.env.view, connection, random);
                 let reply = answer(context);
                 let ticket = self.connections.push(id, Slot::Busy);
-                self.connections.fill(ticket, reply.map(Pieces::One), out);
+                self.connections
+                    .fill(ticket, reply.map(ReplyPieces::One), out);
             }
             Outcome::Random(then) => {
                 let random = self.logins.random();

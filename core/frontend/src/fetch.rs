@@ -21,8 +21,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_messages::{
-    ConnectionId, FetchPart, FetchedPart, InBucket, Noted, NotedTraffic, Piece, Pieces, ShardId,
-    ShardRequest, Ticket,
+    ConnectionId, FetchPart, FetchedPart, InBucket, Noted, NotedTraffic, ReplyPiece, ReplyPieces,
+    ShardId, ShardRequest, Ticket,
 };
 use chronik_model::rights::Operation::Read;
 use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition};
@@ -465,7 +465,7 @@ impl Frontend {
         &mut self,
         id: ConnectionId,
         mut slot: FetchSlot,
-    ) -> Result<Pieces, HandlerError> {
+    ) -> Result<ReplyPieces, HandlerError> {
         let mut kept: Vec<(Wanted, FetchedPart)> = Vec::new();
         let found = slot.found.drain(..);
         let mut session = slot.session.as_ref().map(SharedSession::lock);
@@ -516,15 +516,18 @@ impl Frontend {
 }
 
 /// A whole reply. `records` has an item for each partition that has any, in the order of the frame.
-fn interleave(frame: &FetchResponseFrame, mut records: impl Iterator<Item = Vec<Piece>>) -> Pieces {
+fn interleave(
+    frame: &FetchResponseFrame,
+    mut records: impl Iterator<Item = Vec<ReplyPiece>>,
+) -> ReplyPieces {
     let mut pieces = Vec::new();
     for piece in frame.pieces() {
         match piece {
-            FetchPiece::Own(bytes) => pieces.push(Piece::Memory(bytes)),
+            FetchPiece::Own(bytes) => pieces.push(ReplyPiece::Memory(bytes)),
             FetchPiece::Records(_) => pieces.extend(records.next().unwrap_or_default()),
         }
     }
-    Pieces::Many(pieces)
+    ReplyPieces::Many(pieces)
 }
 
 fn part(number: u32, partition: TopicPartition, wanted: &Wanted) -> FetchPart {

@@ -16,7 +16,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use chronik_controller::PeerAddress;
-use chronik_messages::{ClusterView, ConnectionId, Pieces, Ticket, TunnelId};
+use chronik_messages::{ClusterView, ConnectionId, ReplyPieces, Ticket, TunnelId};
 use chronik_model::{Mono, NodeId, Now};
 use chronik_protocol::ApiKey;
 
@@ -342,7 +342,8 @@ impl Forwarding {
                 reply,
             );
         }
-        cx.connections.fill(ticket, reply.map(Pieces::One), cx.out);
+        cx.connections
+            .fill(ticket, reply.map(ReplyPieces::One), cx.out);
         if matches!(request.manner, Manner::Produce) {
             let took = Some(cx.now.mono.since(request.began));
             cx.observations.push(Observation::ProduceForwarded { took });

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_messages::{
-    Client, ConnectionId, DirectoryInput, LoggerChange, Pieces, QuorumInput, ShardId, ShardRequest,
-    Ticket, TunnelId,
+    Client, ConnectionId, DirectoryInput, LoggerChange, QuorumInput, ReplyPieces, ShardId,
+    ShardRequest, Ticket, TunnelId,
 };
 use chronik_model::ErrorCode;
 
@@ -18,7 +18,7 @@ use crate::login::LoginReport;
 #[derive(Debug)]
 pub enum FrontendOutput {
     /// Write to the connection: one reply, or several in a row.
-    Send(ConnectionId, Pieces),
+    Send(ConnectionId, ReplyPieces),
     /// Close the connection after what was written.
     Close(ConnectionId, CloseReason),
     /// The connection has room for requests again.

@@ -40,7 +40,7 @@ use std::sync::Arc;
 use chronik_controller::ControllerReply;
 use chronik_memory::Memory;
 use chronik_messages::{
-    Client, ClusterView, ConnectionId, FrontendId, FrontendInput, Identity, Loggers, Pieces,
+    Client, ClusterView, ConnectionId, FrontendId, FrontendInput, Identity, Loggers, ReplyPieces,
     ShardReply, ShardRequest, Ticket,
 };
 use chronik_model::compression::Decompressor;
@@ -388,7 +388,8 @@ impl Frontend {
         self.throttles
             .settle_mutations(now, connection, ticket.request, &mut reply);
         let frame = finish(&self.context(now, id, None), reply);
-        self.connections.fill(ticket, frame.map(Pieces::One), out);
+        self.connections
+            .fill(ticket, frame.map(ReplyPieces::One), out);
         self.lower_barrier(now, id, out);
     }
 

@@ -31,8 +31,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_controller::TopicImage;
 use chronik_messages::{
-    Acks, Claim, ConnectionId, Noted, NotedTraffic, PartitionAnswer, Pieces, ProducePart,
-    ProduceRun, Produced, ShardId, ShardRequest, Ticket,
+    Acks, Claim, ConnectionId, Noted, NotedTraffic, PartitionAnswer, ProducePart, ProduceRun,
+    Produced, ReplyPieces, ShardId, ShardRequest, Ticket,
 };
 use chronik_model::rights::Operation::Write;
 use chronik_model::{ErrorCode, Now, TopicPartition, mutant};
@@ -335,7 +335,7 @@ impl Frontend {
         let untold = match responses.add(slot, addresses, claimed.as_deref().unwrap_or_default()) {
             Ok(_) if connection.pass(ticket.request) => None,
             // Others of its connection come before it.
-            Ok(start) => Some(Ok(Pieces::One(responses.take_newest(start)))),
+            Ok(start) => Some(Ok(ReplyPieces::One(responses.take_newest(start)))),
             Err(error) => Some(Err(error)),
         };
         self.observations.push(observed);
@@ -363,7 +363,7 @@ impl Frontend {
     /// Sends responses whose turn it was when they were written.
     fn send_responses(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
         if let Some(bytes) = self.produce_responses.take() {
-            out.push(FrontendOutput::Send(id, Pieces::One(bytes)));
+            out.push(FrontendOutput::Send(id, ReplyPieces::One(bytes)));
             self.connections.look_at(id);
         }
     }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use chronik_controller::{AllocateProducerIds, ControllerRequest};
-use chronik_messages::{Asker, ClusterView, Pieces, QuorumInput, Ticket};
+use chronik_messages::{Asker, ClusterView, QuorumInput, ReplyPieces, Ticket};
 use chronik_model::ErrorCode;
 
 use super::{Connections, FrontendConfig, FrontendOutput, Slot};
@@ -96,7 +96,7 @@ fn answer(
     out: &mut Vec<FrontendOutput>,
 ) {
     if let Some(finish) = connections.slot(ticket).and_then(Slot::take_producer_id) {
-        let frame = finish(id).map(Pieces::One);
+        let frame = finish(id).map(ReplyPieces::One);
         connections.fill(ticket, frame, out);
     } else {
         assert!(

@@ -5,8 +5,8 @@ use std::fmt;
 use chronik_controller::{ControllerReply, ControllerRequest, CreateTopics};
 use chronik_coordinator::{GroupRequest, TxnRequest};
 use chronik_messages::{
-    Asker, ConnectionId, PartitionAnswer, PartitionOp, Permissions, Pieces, QuorumInput, ShardId,
-    ShardRequest, Ticket,
+    Asker, ConnectionId, PartitionAnswer, PartitionOp, Permissions, QuorumInput, ReplyPieces,
+    ShardId, ShardRequest, Ticket,
 };
 use chronik_model::{ErrorCode, Now, TopicPartition};
 
@@ -18,7 +18,7 @@ use crate::api::{AfterController, AfterGroup, AfterPartitions, AfterProducerId, 
 /// A request in flight.
 pub(crate) enum Slot {
     /// Its reply waits for those before it.
-    Ready(Pieces),
+    Ready(ReplyPieces),
     /// Its reply is being made in this very step.
     Busy,
     /// Its reply has overtaken those before it.
@@ -206,7 +206,7 @@ impl Frontend {
                     .expect("it has just been answered") = Slot::Controller(finish);
                 return self.ask_controller(now, ticket, *request, out);
             }
-            Ok(Next::Reply(frame)) => Ok(Pieces::One(frame)),
+            Ok(Next::Reply(frame)) => Ok(ReplyPieces::One(frame)),
             Err(error) => Err(error),
         };
         self.connections.fill(ticket, frame, out);
@@ -318,7 +318,8 @@ impl Frontend {
                 return self.after_group(now, ticket, (answers.remove(0), then), out);
             }
         };
-        let frame = finish(&self.context(now, ticket.connection, None), answers).map(Pieces::One);
+        let frame =
+            finish(&self.context(now, ticket.connection, None), answers).map(ReplyPieces::One);
         match (frame, self.connections.get(ticket.connection)) {
             (Ok(pieces), Some(connection)) if gathered.overtakes => {
                 connection.overtake(ticket.request);
@@ -340,7 +341,7 @@ impl Slot {
         matches!(self, Self::Ready(_))
     }
 
-    pub(super) fn into_ready(self) -> Option<Pieces> {
+    pub(super) fn into_ready(self) -> Option<ReplyPieces> {
         match self {
             Self::Ready(pieces) => Some(pieces),
             _ => None,

@@ -46,8 +46,8 @@ pub use registry::{RegistryAnswer, RegistryQuestion};
 pub use remote::RemoteInput;
 pub use requests::{
     Acks, Asker, Client, ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket,
-    Login, Noted, NotedTraffic, PartitionAnswer, PartitionOp, Piece, Pieces, ProducePart,
-    ProduceRun, Produced, Reach, RestoredBatches, RetentionPreview, SessionChange, ShardId,
+    Login, Noted, NotedTraffic, PartitionAnswer, PartitionOp, ProducePart, ProduceRun, Produced,
+    Reach, ReplyPiece, ReplyPieces, RestoredBatches, RetentionPreview, SessionChange, ShardId,
     ShardReply, ShardRequest, Ticket, VolumeBytes,
 };
 pub use settings::log_config;

@@ -163,23 +163,23 @@ pub enum Asker {
 
 /// Bytes of a reply.
 #[derive(Debug, Clone)]
-pub enum Pieces {
+pub enum ReplyPieces {
     /// All in one.
     One(Bytes),
     /// Back to back.
-    Many(Vec<Piece>),
+    Many(Vec<ReplyPiece>),
 }
 
 /// A part of a reply.
 #[derive(Debug, Clone)]
-pub enum Piece {
+pub enum ReplyPiece {
     /// In memory.
     Memory(Bytes),
     /// In a segment's file, from where it goes to the socket unread.
     File(FileRange),
 }
 
-impl Piece {
+impl ReplyPiece {
     /// Its bytes.
     #[must_use]
     #[inline]
@@ -198,14 +198,14 @@ impl Piece {
     }
 }
 
-impl Pieces {
+impl ReplyPieces {
     /// Bytes in all.
     #[must_use]
     #[inline]
     pub fn len(&self) -> usize {
         match self {
             Self::One(bytes) => bytes.len(),
-            Self::Many(pieces) => pieces.iter().map(Piece::len).sum(),
+            Self::Many(pieces) => pieces.iter().map(ReplyPiece::len).sum(),
         }
     }
 
@@ -217,8 +217,8 @@ impl Pieces {
             Self::Many(pieces) => pieces,
         };
         let in_memory = |piece| match piece {
-            Piece::Memory(bytes) => Some(bytes),
-            Piece::File(_) => None,
+            ReplyPiece::Memory(bytes) => Some(bytes),
+            ReplyPiece::File(_) => None,
         };
         let parts: Option<Vec<Bytes>> = pieces.into_iter().map(in_memory).collect();
         parts.map(|parts| parts.concat().into())

@@ -7,9 +7,9 @@
 use std::sync::Arc;
 
 use chronik_model::{ErrorCode, Offset, TopicPartition};
-use chronik_share::partition::{Acks, Acquired, PartitionView};
+use chronik_share::partition::{Acquired, PartitionView, ShareAcks};
 
-use crate::{Piece, Ticket};
+use crate::{ReplyPiece, Ticket};
 
 /// A member of a share group.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +35,7 @@ pub enum ShareRequest {
         /// Who acknowledges.
         who: ShareMember,
         /// Each partition at most once.
-        parts: Vec<(TopicPartition, Acks)>,
+        parts: Vec<(TopicPartition, ShareAcks)>,
     },
     /// A session has ended, and all that its member holds is released. Every shard has to hear this. There is no answer.
     Release(ShareMember),
@@ -81,7 +81,7 @@ pub struct AcquiredPart {
     /// [`ErrorCode::None`], or a code that clients expect of a fetch.
     pub error: ErrorCode,
     /// Record batches.
-    pub records: Vec<Piece>,
+    pub records: Vec<ReplyPiece>,
     /// Their size.
     pub bytes: usize,
     /// The offsets that are locked for the member, in order.

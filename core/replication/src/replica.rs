@@ -22,7 +22,7 @@ pub struct Membership {
 
 /// The ISR that the leader wants.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Proposal {
+pub struct IsrProposal {
     /// The state that it would replace. Any later partition epoch answers the proposal.
     pub partition_epoch: i32,
     /// Its members beside the leader.
@@ -45,7 +45,7 @@ pub struct Replica {
     stable_end: Offset,
     followers: Vec<Follower>,
     /// At most one is on its way (rule I2).
-    proposal: Option<Proposal>,
+    proposal: Option<IsrProposal>,
 }
 
 impl Replica {
@@ -208,7 +208,8 @@ impl Replica {
     pub fn fetched(
         &mut self,
         now: Mono,
-        (node_id, broker_epoch): (NodeId, BrokerEpoch),
+        node_id: NodeId,
+        broker_epoch: BrokerEpoch,
         position: Position,
         leader_end: Offset,
     ) -> bool {
@@ -239,7 +240,12 @@ impl Replica {
     ///
     /// A follower leaves when it has lacked something for `max_lag`. It joins when it has everything that this leader or an
     /// earlier one may have committed (rule I1).
-    pub fn propose(&mut self, now: Mono, leader: Position, max_lag: Duration) -> Option<&Proposal> {
+    pub fn propose(
+        &mut self,
+        now: Mono,
+        leader: Position,
+        max_lag: Duration,
+    ) -> Option<&IsrProposal> {
         for follower in &mut self.followers {
             follower.compare(now, leader);
         }
@@ -262,7 +268,7 @@ impl Replica {
         }
         let members = self.followers.iter().filter(belongs).map(|it| it.member);
         let followers = members.filter_map(|it| Some((it.node_id, it.broker_epoch?)));
-        Some(self.proposal.insert(Proposal {
+        Some(self.proposal.insert(IsrProposal {
             partition_epoch: self.partition_epoch,
             followers: followers.collect(),
         }))

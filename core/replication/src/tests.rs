@@ -64,7 +64,8 @@ impl Leader {
     fn hears(&mut self, follower: i32, end: i64) -> i64 {
         self.replica.fetched(
             self.now,
-            (NodeId(follower), LIFE),
+            NodeId(follower),
+            LIFE,
             up_to(end),
             Offset(self.end),
         );
@@ -224,7 +225,7 @@ fn records_are_deleted_once_the_whole_isr_has_deleted_them() {
     };
     leader
         .replica
-        .fetched(leader.now, (NodeId(1), LIFE), position, Offset(10));
+        .fetched(leader.now, NodeId(1), LIFE, position, Offset(10));
     assert!(leader.replica.all_start_at(Offset(3), &[]));
 }
 
@@ -237,7 +238,7 @@ fn below_min_isr_records_are_deleted_once_the_elr_has_deleted_them() {
     };
     leader
         .replica
-        .fetched(leader.now, (NodeId(1), LIFE), position, Offset(10));
+        .fetched(leader.now, NodeId(1), LIFE, position, Offset(10));
     assert!(leader.replica.all_start_at(Offset(3), &[NodeId(1)]));
     assert!(!leader.replica.all_start_at(Offset(4), &[NodeId(1)]));
     assert!(

@@ -19,7 +19,7 @@ use chronik_storage::checkpoint::Vote;
 use chronik_storage::disk::DiskError;
 use chronik_storage::journal::Operation;
 use chronik_storage::log::{LogConfig, PartitionLog};
-use chronik_storage::store::{Append, METADATA_DIRECTORY, METADATA_PARTITION};
+use chronik_storage::store::{LogAppend, METADATA_DIRECTORY, METADATA_PARTITION};
 use chronik_storage::{LogSlot, LogStore};
 
 use super::ShardOutputs;
@@ -147,7 +147,7 @@ impl MetadataLog {
                 bytes.unwrap_or_else(|| panic!("metadata entry {} is no batch", entry.index));
             let header = BatchHeader::parse(&bytes).expect("what was just encoded has a header");
             let leader_epoch = header.leader_epoch();
-            let append = Append {
+            let append = LogAppend {
                 header: &header,
                 batch: &bytes,
                 leader_epoch,

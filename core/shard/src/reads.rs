@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use chronik_memory::Kind;
 use chronik_messages::{
-    ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, Piece, Reach, ShardReply, Ticket,
-    error_code,
+    ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, Reach, ReplyPiece, ShardReply,
+    Ticket, error_code,
 };
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition, mutant};
 use chronik_protocol::fetch::AbortedTransaction;
@@ -189,7 +189,7 @@ impl Reads {
             } => {
                 // What is next had no room beside the others.
                 fetched.more = next_offset < bound && (bytes > 0 || round.found_any);
-                fetched.records = pieces.into_iter().map(Piece::Memory).collect();
+                fetched.records = pieces.into_iter().map(ReplyPiece::Memory).collect();
                 fetched.bytes = bytes;
                 if !aborted.is_empty() {
                     fetched.aborted = told(aborted);
@@ -327,7 +327,7 @@ impl Reads {
                     let (kind, room) = read.memory;
                     let memory = replicas.store.memory().node();
                     let lease = memory.take(kind, room.max(part.bytes));
-                    part.records = vec![Piece::Memory(lease.keep(selected.bytes))];
+                    part.records = vec![ReplyPiece::Memory(lease.keep(selected.bytes))];
                 }
             }
             Err(error) => {
@@ -361,7 +361,7 @@ impl Reads {
         (part.bytes, part.aborted) = (range.length, told(aborted));
         self.throttles.settle(read.grant, part.bytes);
         part.more = next_offset < read.bound;
-        part.records = vec![Piece::File(range)];
+        part.records = vec![ReplyPiece::File(range)];
         self.part_done(read.fetch, part, out);
     }
 

@@ -66,7 +66,7 @@ impl Replicas {
         let writable = self.store.check_writable(slot);
         writable.map_err(|error| error_code::of_store(&error))?;
         let header = BatchHeader::parse(&append.batch).expect("the frontend has checked it");
-        let batch = store::Append {
+        let batch = store::LogAppend {
             header: &header,
             batch: &append.batch,
             leader_epoch: append.at.leader_epoch,

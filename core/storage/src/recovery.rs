@@ -70,7 +70,7 @@ pub struct RecoveryReport {
 
 /// A directory that is ready to be appended to.
 #[derive(Debug)]
-pub struct Recovered {
+pub struct RecoveredDirectory {
     /// The logs, the metadata log among them; at most one for each partition.
     pub logs: Vec<PartitionLog>,
     /// The checkpoint that was written at the end.
@@ -83,7 +83,10 @@ pub struct Recovered {
 ///
 /// # Errors
 /// The disk fails, an acknowledged journal frame is damaged, or a later version wrote the files.
-pub fn recover(disk: &mut dyn Disk, shape: &DirectoryShape) -> Result<Recovered, ReplayError> {
+pub fn recover(
+    disk: &mut dyn Disk,
+    shape: &DirectoryShape,
+) -> Result<RecoveredDirectory, ReplayError> {
     let mut report = RecoveryReport::default();
     let replay = Replay {
         directory_id: shape.directory_id,
@@ -131,7 +134,7 @@ pub fn recover(disk: &mut dyn Disk, shape: &DirectoryShape) -> Result<Recovered,
     upgrade_directory(disk)?;
     let checkpoint = next_checkpoint(&checkpoint, &outcome, end, shape);
     checkpoint.write(disk)?;
-    Ok(Recovered {
+    Ok(RecoveredDirectory {
         logs: outcome.logs,
         checkpoint,
         report,

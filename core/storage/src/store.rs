@@ -149,7 +149,7 @@ pub enum StoreError {
 
 /// A batch to append.
 #[derive(Debug, Clone, Copy)]
-pub struct Append<'a> {
+pub struct LogAppend<'a> {
     /// Its parsed header.
     pub header: &'a BatchHeader,
     /// Its bytes.
@@ -304,7 +304,7 @@ impl LogStore {
     ///
     /// # Panics
     /// The slot has no log, or the bytes are no batch.
-    pub fn append(&mut self, slot: LogSlot, append: &Append<'_>) -> Option<Placement> {
+    pub fn append(&mut self, slot: LogSlot, append: &LogAppend<'_>) -> Option<Placement> {
         self.ensure_open(slot);
         let log = self.logs.get_mut(slot)?;
         let past_journal = goes_past_journal(log, &self.limits, append.batch);

@@ -407,7 +407,7 @@ impl EventLoop {
                     asks.push(request);
                 }
             }
-            FrontendOutput::Shard(shard, request) => self.ask(now, (shard, request), inputs),
+            FrontendOutput::Shard(shard, request) => self.ask(now, shard, request, inputs),
             FrontendOutput::Quorum(input) => self.hub.step_quorum(input),
             FrontendOutput::Directory(input) => self.hub.carry([Message::Directory(input)]),
             FrontendOutput::Loggers(changes) => {

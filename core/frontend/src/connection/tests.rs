@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_messages::{Client, ConnectionId, Pieces};
+use chronik_messages::{Client, ConnectionId, ReplyPieces};
 
 use super::{Connection, MAX_OVERTAKEN};
 use crate::slots::Slot;
@@ -37,7 +37,7 @@ fn only_so_many_replies_overtake_a_request_that_waits() {
         let overtaken = overtake_until_full(&mut connection);
         assert_eq!(overtaken, MAX_OVERTAKEN + LIMIT - 1);
         assert!(!connection.resumes(LIMIT));
-        connection.answer(waiting, Pieces::One(Bytes::from_static(b"late")));
+        connection.answer(waiting, ReplyPieces::One(Bytes::from_static(b"late")));
         assert!(connection.take_ready().is_some());
         assert!(connection.take_ready().is_none(), "no reply leaves twice");
         assert!(connection.is_idle());

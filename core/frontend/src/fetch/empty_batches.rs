@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
-use chronik_messages::{FetchedPart, InBucket, Piece};
+use chronik_messages::{FetchedPart, InBucket, ReplyPiece};
 use chronik_model::batch::{BatchHeader, batches};
 
 use super::FetchSlot;
@@ -41,7 +41,7 @@ impl FetchSlot {
                 true => found.last_stable,
                 false => found.high_watermark,
             };
-            if let [Piece::Memory(batch)] = found.records.as_slice()
+            if let [ReplyPiece::Memory(batch)] = found.records.as_slice()
                 && let Ok(header) = BatchHeader::parse(batch)
                 && header.record_count() == 0
                 && header.next_offset() < end
@@ -64,7 +64,7 @@ impl FetchSlot {
             if let Some(Some(found)) = self.found.get_mut(part as usize)
                 && found.bucket == InBucket::Loading
             {
-                (found.bytes, found.records) = (batch.len(), vec![Piece::Memory(batch)]);
+                (found.bytes, found.records) = (batch.len(), vec![ReplyPiece::Memory(batch)]);
             }
         }
     }
@@ -75,13 +75,13 @@ impl FetchSlot {
 fn remove_empty_batches(found: &mut FetchedPart) {
     let mut pieces = std::mem::take(&mut found.records).into_iter();
     while let Some(piece) = pieces.next() {
-        let Piece::Memory(bytes) = piece else {
+        let ReplyPiece::Memory(bytes) = piece else {
             found.records.push(piece);
             continue;
         };
         let mut keep = |range: Range<usize>| {
             if !range.is_empty() {
-                found.records.push(Piece::Memory(bytes.slice(range)));
+                found.records.push(ReplyPiece::Memory(bytes.slice(range)));
             }
         };
         let (mut kept_from, mut at) = (0, 0);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_messages::{Piece, Pieces};
+use chronik_messages::{ReplyPiece, ReplyPieces};
 use chronik_model::Mono;
 use chronik_protocol::ApiKey;
 use chronik_protocol::throttle::with_throttle_time;
@@ -47,15 +47,15 @@ impl Meter {
 
     /// Writes the delay of a request into its reply.
     #[cold]
-    pub(crate) fn stamp(&mut self, request: u64, reply: &mut Pieces) {
+    pub(crate) fn stamp(&mut self, request: u64, reply: &mut ReplyPieces) {
         let Some(((key, version), delay)) = self.marks.remove(&request) else {
             return;
         };
         let head = match reply {
-            Pieces::One(bytes) => bytes,
-            Pieces::Many(pieces) => match pieces.first_mut() {
-                Some(Piece::Memory(bytes)) => bytes,
-                Some(Piece::File(_)) | None => panic!("a reply begins with its header"),
+            ReplyPieces::One(bytes) => bytes,
+            ReplyPieces::Many(pieces) => match pieces.first_mut() {
+                Some(ReplyPiece::Memory(bytes)) => bytes,
+                Some(ReplyPiece::File(_)) | None => panic!("a reply begins with its header"),
             },
         };
         let ms = i32::try_from(delay.as_millis()).unwrap_or(i32::MAX);

@@ -7,7 +7,7 @@ use chronik_protocol::fetch::AbortedTransaction;
 
 #[cfg(doc)]
 use super::ShardReply;
-use super::{Piece, Ticket};
+use super::{ReplyPiece, Ticket};
 
 /// Partitions of a fetch that one shard owns.
 #[derive(Debug)]
@@ -104,7 +104,7 @@ pub struct FetchedPart {
     /// The follower that the consumer should read from. There are no records then.
     pub preferred_replica: Option<NodeId>,
     /// Record batches.
-    pub records: Vec<Piece>,
+    pub records: Vec<ReplyPiece>,
     /// Their size.
     pub bytes: usize,
     /// The aborted transactions among them, by first offset. Empty unless [`FetchParts::is_committed`].

@@ -1,7 +1,5 @@
 //! ShareFetch (API 78) and ShareAcknowledge (API 79), v1 and v2.
 
-#![expect(missing_docs, reason = "the fields are those of Kafka's schema")]
-
 use bytes::Bytes;
 use chronik_model::codec::Encode;
 use chronik_model::codec::kafka::{self, Limit, Records};

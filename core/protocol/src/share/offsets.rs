@@ -1,7 +1,5 @@
 //! DescribeShareGroupOffsets (API 90), v0 and v1.
 
-#![expect(missing_docs, reason = "the fields are those of Kafka's schema")]
-
 use chronik_model::codec::kafka::{self, Limit};
 use chronik_model::{TopicId, fields};
 

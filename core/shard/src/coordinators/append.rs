@@ -4,7 +4,7 @@ use chronik_coordinator::Outcome;
 use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec, ProducerState};
 use chronik_model::{LeaderEpoch, Now};
 use chronik_storage::LogSlot;
-use chronik_storage::store::Append;
+use chronik_storage::store::LogAppend;
 
 use crate::replicas::Replicas;
 
@@ -66,7 +66,7 @@ fn append_batch(
         let (LeaderEpoch(old), LeaderEpoch(new)) = (leader_epoch, current);
         return Err(format!("leader epoch {new} has followed on {old}"));
     }
-    let append = Append {
+    let append = LogAppend {
         header: &header,
         batch: &batch,
         leader_epoch,

@@ -9,7 +9,7 @@ use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec, ControlKind, Ma
 use chronik_model::mirror::CutoverPoint;
 use chronik_model::{Now, Offset, ProducerEpoch, mutant};
 use chronik_storage::LogSlot;
-use chronik_storage::store::Append;
+use chronik_storage::store::LogAppend;
 
 use crate::following::epoch_end;
 use crate::replicas::Replicas;
@@ -47,7 +47,7 @@ impl Replicas {
         let extended = builder.extend_to(Offset(lacking.min(i64::from(i32::MAX)) - 1));
         let batch = extended.and_then(|()| builder.finish());
         let batch = batch.expect("the offsets fit into one batch");
-        let append = Append {
+        let append = LogAppend {
             header: &BatchHeader::parse(&batch).expect("it was just built"),
             batch: &batch,
             leader_epoch: self.led(slot).replica.leader_epoch(),

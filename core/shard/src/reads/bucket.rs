@@ -5,8 +5,8 @@
 //! ```
 
 use chronik_messages::{
-    BucketReads, ConnectionId, FetchPart, FetchedPart, FrontendId, InBucket, Message, Piece, Reach,
-    ShardId, ShardReply, TierNews,
+    BucketReads, ConnectionId, FetchPart, FetchedPart, FrontendId, InBucket, Message, Reach,
+    ReplyPiece, ShardId, ShardReply, TierNews,
 };
 use chronik_model::tier::Head;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition};
@@ -166,7 +166,7 @@ impl BucketRead {
                 // They do not wait for `fetch.min.bytes`: the cache may drop their block meanwhile.
                 part.more = true;
                 part.bytes = pieces.iter().map(bytes::Bytes::len).sum();
-                part.records = pieces.into_iter().map(Piece::Memory).collect();
+                part.records = pieces.into_iter().map(ReplyPiece::Memory).collect();
                 let told = aborted.iter().map(|it| AbortedTransaction {
                     producer_id: it.producer_id,
                     first_offset: it.first_offset,

@@ -10,7 +10,7 @@ use chronik_storage::LogSlot;
 use chronik_storage::log::Mode;
 use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::{SequenceCheck, SequenceError, Sequenced};
-use chronik_storage::store::Append;
+use chronik_storage::store::LogAppend;
 
 use super::Replicas;
 use crate::ShardOutputs;
@@ -166,7 +166,7 @@ impl Replicas {
         let append_time_ms = part
             .append_time
             .then(|| log.next_append_time_ms(now.wall_ms));
-        let append = Append {
+        let append = LogAppend {
             header: &part.header,
             batch: &part.batch,
             leader_epoch,

@@ -4,7 +4,7 @@
 //! partition does not wait.
 
 use chronik_memory::ShardMemory;
-use chronik_messages::{Acquire, AcquiredPart, Piece, ShareReply};
+use chronik_messages::{Acquire, AcquiredPart, ReplyPiece, ShareReply};
 use chronik_model::{ErrorCode, Now, Offset, TopicPartition};
 use chronik_share::partition::Loan;
 use chronik_share::state::ShareKey;
@@ -170,7 +170,7 @@ impl Shares {
         round.parts.push(AcquiredPart {
             partition: key.partition,
             error: ErrorCode::None,
-            records: parcel.pieces.into_iter().map(Piece::Memory).collect(),
+            records: parcel.pieces.into_iter().map(ReplyPiece::Memory).collect(),
             bytes: parcel.bytes,
             acquired,
             count,

@@ -16,8 +16,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_controller::NewTopic;
 use chronik_messages::{
-    Acks, Asker, CallKind, ClusterView, ConnectionId, FetchedPart, PartitionAnswer, Piece,
-    ProducePart, ShardCall, Ticket,
+    Acks, Asker, CallKind, ClusterView, ConnectionId, FetchedPart, PartitionAnswer, ProducePart,
+    ReplyPiece, ShardCall, Ticket,
 };
 use chronik_model::batch::BatchHeader;
 use chronik_model::config::{DeadLetters, TimestampType};
@@ -326,8 +326,8 @@ fn compose(
     let topic = view.image.topic(key.partition.topic_id);
     let topic = topic.ok_or(Failure::Passing(ErrorCode::UnknownTopicId))?;
     let pieces = found.records.into_iter().map(|piece| match piece {
-        Piece::Memory(bytes) => bytes,
-        Piece::File(_) => panic!("the shard's own reads ask for no range of a file"),
+        ReplyPiece::Memory(bytes) => bytes,
+        ReplyPiece::File(_) => panic!("the shard's own reads ask for no range of a file"),
     });
     let pieces: Vec<Bytes> = pieces.collect();
     let sender = Sender {

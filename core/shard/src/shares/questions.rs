@@ -3,7 +3,7 @@
 
 use chronik_memory::{Kind, Lease};
 use chronik_messages::{
-    ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket, Piece, ShardReply,
+    ConnectionId, FetchPart, FetchParts, FetchedPart, FrontendId, InBucket, ReplyPiece, ShardReply,
     Ticket,
 };
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
@@ -190,8 +190,8 @@ impl Shares {
         let (is_loading, error) = (found.bucket == InBucket::Loading, found.error);
         let (from, is_committed) = question.read;
         let pieces = found.records.into_iter().map(|piece| match piece {
-            Piece::Memory(bytes) => bytes,
-            Piece::File(_) => panic!("the shard's own reads ask for no range of a file"),
+            ReplyPiece::Memory(bytes) => bytes,
+            ReplyPiece::File(_) => panic!("the shard's own reads ask for no range of a file"),
         });
         let aborted = (found.aborted.iter()).map(|it| (it.producer_id, it.first_offset));
         let owner = (hosted.number, is_committed);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use chronik_messages::{ShareMember, ShareReply, Ticket};
 use chronik_model::{ErrorCode, Mono, TopicPartition, mutant};
-use chronik_share::partition::Acks;
+use chronik_share::partition::ShareAcks;
 use chronik_share::state::{ShareKey, StateOp};
 
 use super::{Hosted, Shares, key_of};
@@ -86,7 +86,7 @@ impl Shares {
         &mut self,
         ticket: Ticket,
         who: &ShareMember,
-        parts: &[(TopicPartition, Acks)],
+        parts: &[(TopicPartition, ShareAcks)],
         cx: &mut ShareContext<'_>,
     ) {
         let number = self.next_number();
@@ -148,7 +148,7 @@ impl Shares {
         now: Mono,
         replicas: &Replicas,
         key: &ShareKey,
-        (member, acks): (&str, &Acks),
+        (member, acks): (&str, &ShareAcks),
         (answer, place): (u64, usize),
     ) -> Result<bool, ErrorCode> {
         let log_start = replicas.share_bounds(key.partition)?.log_start;

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use bytes::Bytes;
-use chronik_messages::{FetchPart, FetchedPart, Piece};
+use chronik_messages::{FetchPart, FetchedPart, ReplyPiece};
 use chronik_model::tier::Heads;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, mutant};
 use chronik_storage::LogSlot;
@@ -64,7 +64,7 @@ impl Tiering {
         // A follower drops nothing that the bucket alone can not give back.
         if let Some(base) = base_below(log, end).filter(|_| end >= log.local_start) {
             let bytes = SentBase { end, base }.seal();
-            (fetched.bytes, fetched.records) = (bytes.len(), vec![Piece::Memory(bytes)]);
+            (fetched.bytes, fetched.records) = (bytes.len(), vec![ReplyPiece::Memory(bytes)]);
         }
     }
 }

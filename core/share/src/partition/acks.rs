@@ -4,7 +4,7 @@ use chronik_model::{ErrorCode, Offset};
 
 /// The acknowledgements of one member for one partition: sorted, and without overlaps.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Acks(Vec<Ack>);
+pub struct ShareAcks(Vec<Ack>);
 
 /// One verdict on the offsets from `first` to `last`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub enum AckKind {
     Renew,
 }
 
-impl Acks {
+impl ShareAcks {
     /// Adds one batch of a request. It has one type for all its offsets, or one for each. `may_renew` is the request's
     /// `IsRenewAck`.
     ///

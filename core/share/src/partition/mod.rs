@@ -26,7 +26,7 @@ use std::sync::Arc;
 use chronik_model::config::ShareConfig;
 use chronik_model::{ErrorCode, Mono, Offset, mutant};
 
-pub use acks::{Ack, AckKind, Acks};
+pub use acks::{Ack, AckKind, ShareAcks};
 pub use loan::Loan;
 pub use ranges::Span;
 use ranges::{Range, Ranges, State};
@@ -116,7 +116,7 @@ impl SharePartition {
         &mut self,
         now: Mono,
         member: &str,
-        acks: &Acks,
+        acks: &ShareAcks,
         log_start: Offset,
     ) -> Result<u64, ErrorCode> {
         self.follow_log_start(log_start);

@@ -63,8 +63,8 @@ impl Story {
     }
 }
 
-fn acks(batches: &[(i64, i64, i8)]) -> Acks {
-    let mut acks = Acks::default();
+fn acks(batches: &[(i64, i64, i8)]) -> ShareAcks {
+    let mut acks = ShareAcks::default();
     for (first, last, kind) in batches {
         acks.push((*first, *last), [*kind].into_iter(), true)
             .unwrap();
@@ -91,7 +91,7 @@ fn dead_letters() -> DeadLetters {
 #[test]
 fn malformed_acknowledgements_are_refused_at_the_door() {
     let check = |batches: &[(i64, i64, &[i8])], ranges: Option<usize>| {
-        let mut acks = Acks::default();
+        let mut acks = ShareAcks::default();
         let push = |it: &(i64, i64, &[i8])| acks.push((it.0, it.1), it.2.iter().copied(), false);
         let pushed = batches.iter().try_for_each(push);
         let found = pushed.map(|()| acks.as_slice().len());

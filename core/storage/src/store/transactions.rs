@@ -10,7 +10,7 @@ use chronik_model::{LeaderEpoch, LogId, Offset, ProducerId};
 use super::aborted::{CommittedRead, WantedList};
 use super::complete::expect_batches;
 use super::walk::{Stride, Walk};
-use super::{Append, Completion, LogStore, Pending};
+use super::{Completion, LogAppend, LogStore, Pending};
 use crate::disk::DiskError;
 use crate::log::producers::{MarkerError, MarkerTry};
 use crate::log::transactions::{AbortedList, Repair};
@@ -83,7 +83,7 @@ impl LogStore {
     ) -> Result<Offset, MarkerError> {
         self.held(slot).check_marker(marker)?;
         let batch = marker.to_batch(wall_ms);
-        let append = Append {
+        let append = LogAppend {
             header: &BatchHeader::parse(&batch).expect("a marker is a batch"),
             batch: &batch,
             leader_epoch,

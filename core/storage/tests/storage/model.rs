@@ -13,7 +13,7 @@ use chronik_storage::log::CompactionConfig;
 use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::SequenceCheck;
 use chronik_storage::log::{LogConfig, PartitionLog};
-use chronik_storage::store::Append;
+use chronik_storage::store::LogAppend;
 
 use super::shell::Shell;
 
@@ -300,7 +300,7 @@ impl Model {
             model.next_sequence.insert(fields.producer_id.0, next);
         }
         let journaled = shell.store.log(slot)?.mode == chronik_storage::log::Mode::Journaled;
-        let append = Append {
+        let append = LogAppend {
             header: &header,
             batch,
             leader_epoch: LeaderEpoch(3),

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use chronik_memory::{Kind, Lease, Memory};
 use chronik_model::Mono;
 use chronik_node::{
-    ConnectionId, FrameError, FrameLimits, FrameReader, Piece, Pieces, SocketState,
+    ConnectionId, FrameError, FrameLimits, FrameReader, ReplyPiece, ReplyPieces, SocketState,
 };
 use mio::net::TcpStream;
 
@@ -221,10 +221,10 @@ impl Connection {
     }
 
     /// Adds a reply to the output.
-    pub(super) fn send(&mut self, pieces: Pieces) {
+    pub(super) fn send(&mut self, pieces: ReplyPieces) {
         match pieces {
-            Pieces::One(bytes) => self.output.push(Piece::Memory(bytes)),
-            Pieces::Many(pieces) => {
+            ReplyPieces::One(bytes) => self.output.push(ReplyPiece::Memory(bytes)),
+            ReplyPieces::Many(pieces) => {
                 pieces.into_iter().for_each(|piece| self.output.push(piece));
             }
         }

@@ -2,7 +2,7 @@
 
 use chronik_memory::Kind;
 use chronik_model::Now;
-use chronik_node::{Pieces, SMALL_REQUEST_BYTES, STALL_CHECK, SchemaQuestion};
+use chronik_node::{ReplyPieces, SMALL_REQUEST_BYTES, STALL_CHECK, SchemaQuestion};
 
 use super::EventLoop;
 use super::connection::Connection;
@@ -23,13 +23,13 @@ impl EventLoop {
     }
 
     /// Accounts for a large reply that is not made of batches, which are accounted for already.
-    pub(super) fn account_reply(&self, pieces: Pieces) -> Pieces {
+    pub(super) fn account_reply(&self, pieces: ReplyPieces) -> ReplyPieces {
         match pieces {
-            Pieces::One(bytes) if bytes.len() > SMALL_PIECE_BYTES => {
+            ReplyPieces::One(bytes) if bytes.len() > SMALL_PIECE_BYTES => {
                 let lease = self.hub.memory.take(Kind::Replies, bytes.len());
-                Pieces::One(lease.keep(bytes))
+                ReplyPieces::One(lease.keep(bytes))
             }
-            Pieces::One(_) | Pieces::Many(_) => pieces,
+            ReplyPieces::One(_) | ReplyPieces::Many(_) => pieces,
         }
     }
 

@@ -9,7 +9,7 @@ use std::os::unix::fs::FileExt;
 
 use bytes::{Buf, BytesMut};
 use chronik_disk::pacing::read_ahead;
-use chronik_node::Piece;
+use chronik_node::ReplyPiece;
 use chronik_ports::tls::Channel;
 use chronik_storage::request::FileRange;
 use rustix::net::{SendAncillaryBuffer, SendFlags};
@@ -29,7 +29,7 @@ thread_local! {
 /// The bytes that one connection has yet to send, in order.
 #[derive(Debug, Default)]
 pub(crate) struct Output {
-    pieces: VecDeque<Piece>,
+    pieces: VecDeque<ReplyPiece>,
     /// Small replies, behind all pieces.
     small: BytesMut,
     bytes: usize,
@@ -43,9 +43,9 @@ impl Output {
 
     /// Bytes of those that are in memory.
     pub(super) fn bytes_in_memory(&self) -> usize {
-        let in_file = |piece: &Piece| match piece {
-            Piece::Memory(_) => 0,
-            Piece::File(range) => range.length,
+        let in_file = |piece: &ReplyPiece| match piece {
+            ReplyPiece::Memory(_) => 0,
+            ReplyPiece::File(range) => range.length,
         };
         self.bytes - self.pieces.iter().map(in_file).sum::<usize>()
     }
@@ -62,16 +62,16 @@ impl Output {
         }
     }
 
-    pub(crate) fn push(&mut self, piece: Piece) {
+    pub(crate) fn push(&mut self, piece: ReplyPiece) {
         self.bytes += piece.len();
         match &piece {
-            Piece::Memory(bytes) if bytes.len() <= SMALL_PIECE_BYTES => {
+            ReplyPiece::Memory(bytes) if bytes.len() <= SMALL_PIECE_BYTES => {
                 self.small.extend_from_slice(bytes);
             }
-            Piece::Memory(_) | Piece::File(_) => {
+            ReplyPiece::Memory(_) | ReplyPiece::File(_) => {
                 if !self.small.is_empty() {
                     let small = self.small.split().freeze();
-                    self.pieces.push_back(Piece::Memory(small));
+                    self.pieces.push_back(ReplyPiece::Memory(small));
                 }
                 self.pieces.push_back(piece);
             }
@@ -83,8 +83,8 @@ impl Output {
     pub(crate) fn write(&mut self, socket: impl AsFd) -> io::Result<usize> {
         let written = match self.pieces.front() {
             None => rustix::net::send(socket, &self.small, SendFlags::NOSIGNAL)?,
-            Some(Piece::Memory(_)) => self.write_memory(socket)?,
-            Some(Piece::File(range)) => send_range(socket, range)?,
+            Some(ReplyPiece::Memory(_)) => self.write_memory(socket)?,
+            Some(ReplyPiece::File(range)) => send_range(socket, range)?,
         };
         self.consume(written);
         Ok(written)
@@ -99,7 +99,7 @@ impl Output {
         let written = match (channel.resume(&socket)?, self.pieces.front()) {
             (Some(written), _) => written,
             (None, None) => channel.send(socket, &self.small, self.bytes > Channel::WRITE_BYTES)?,
-            (None, Some(Piece::Memory(bytes))) if bytes.len() >= Channel::WRITE_BYTES => {
+            (None, Some(ReplyPiece::Memory(bytes))) if bytes.len() >= Channel::WRITE_BYTES => {
                 channel.send(socket, bytes, self.bytes > Channel::WRITE_BYTES)?
             }
             (None, Some(_)) => GATHERED.with_borrow_mut(|gathered| {
@@ -121,8 +121,8 @@ impl Output {
         let mut filled = 0;
         for piece in &self.pieces {
             filled += match piece {
-                Piece::Memory(bytes) => copy(bytes, &mut into[filled..]),
-                Piece::File(range) => read_range(range, &mut into[filled..])?,
+                ReplyPiece::Memory(bytes) => copy(bytes, &mut into[filled..]),
+                ReplyPiece::File(range) => read_range(range, &mut into[filled..])?,
             };
             if filled == into.len() {
                 return Ok(filled);
@@ -137,8 +137,8 @@ impl Output {
         let mut flags = SendFlags::NOSIGNAL;
         match self.pieces.get(slices.len()) {
             // What comes before the bytes of a file leaves together with them.
-            Some(Piece::File(_)) => flags |= SendFlags::MORE,
-            Some(Piece::Memory(_)) => {}
+            Some(ReplyPiece::File(_)) => flags |= SendFlags::MORE,
+            Some(ReplyPiece::Memory(_)) => {}
             None if self.small.is_empty() => {}
             None => slices.push(IoSlice::new(&self.small)),
         }
@@ -152,8 +152,8 @@ impl Output {
         while let Some(piece) = self.pieces.front_mut() {
             if written < piece.len() {
                 match piece {
-                    Piece::Memory(bytes) => bytes.advance(written),
-                    Piece::File(range) => {
+                    ReplyPiece::Memory(bytes) => bytes.advance(written),
+                    ReplyPiece::File(range) => {
                         range.position += written as u64;
                         range.length -= written;
                     }
@@ -172,10 +172,10 @@ impl Output {
     }
 }
 
-fn slice_of(piece: &Piece) -> Option<IoSlice<'_>> {
+fn slice_of(piece: &ReplyPiece) -> Option<IoSlice<'_>> {
     match piece {
-        Piece::Memory(bytes) => Some(IoSlice::new(bytes)),
-        Piece::File(_) => None,
+        ReplyPiece::Memory(bytes) => Some(IoSlice::new(bytes)),
+        ReplyPiece::File(_) => None,
     }
 }
 
@@ -216,14 +216,14 @@ mod tests {
     use super::*;
     use chronik_disk::file_io::write_all_at;
 
-    fn memory(bytes: &[u8]) -> Piece {
-        Piece::Memory(Bytes::copy_from_slice(bytes))
+    fn memory(bytes: &[u8]) -> ReplyPiece {
+        ReplyPiece::Memory(Bytes::copy_from_slice(bytes))
     }
 
-    fn range(content: &[u8], position: u64, length: usize) -> Piece {
+    fn range(content: &[u8], position: u64, length: usize) -> ReplyPiece {
         let file = tempfile::tempfile().unwrap();
         write_all_at(&file, 0, &[content]).unwrap();
-        Piece::File(FileRange {
+        ReplyPiece::File(FileRange {
             file: Arc::new(file),
             position,
             length,

@@ -15,7 +15,8 @@ impl EventLoop {
     pub(super) fn ask(
         &mut self,
         now: Now,
-        (shard, request): (ShardId, ShardRequest),
+        shard: ShardId,
+        request: ShardRequest,
         inputs: &mut VecDeque<FrontendInput>,
     ) {
         let index = usize::from(shard.0);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::{Mono, Principal};
-use chronik_node::{FrameLimits, FrameReader, PeerAddress, Piece};
+use chronik_node::{FrameLimits, FrameReader, PeerAddress, ReplyPiece};
 use chronik_ports::tls::{Channel, HANDSHAKE_TIMEOUT, Port, failure_of};
 use mio::net::TcpStream;
 
@@ -285,7 +285,7 @@ impl Connection {
         }
         match &mut self.login {
             Some(login) => login.send(frame, &mut self.output),
-            None => self.output.push(Piece::Memory(frame)),
+            None => self.output.push(ReplyPiece::Memory(frame)),
         }
         Ok(())
     }

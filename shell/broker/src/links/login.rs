@@ -8,7 +8,7 @@ use chronik_model::rights::Operation::ClusterAction;
 use chronik_model::{Mono, Principal};
 use chronik_node::{
     ApiKey, Caller, CallerStep, Door, LOGIN_DEADLINE_MS, LoginFailure, LoginReport, LoginRules,
-    Logins, Piece, Records, Verdict,
+    Logins, Records, ReplyPiece, Verdict,
 };
 use chronik_runtime::clock::Clock;
 use chronik_security::authorizer::{Authorizer, Resource, Subject};
@@ -110,13 +110,13 @@ impl NodeLogin {
             let now = self.clock.mono();
             if let Some(handshake) = caller.begin(now) {
                 self.deadline = Some(now + TIMEOUT);
-                output.push(Piece::Memory(handshake));
+                output.push(ReplyPiece::Memory(handshake));
             }
             if caller.is_busy() {
                 return held.push(frame);
             }
         }
-        output.push(Piece::Memory(frame));
+        output.push(ReplyPiece::Memory(frame));
     }
 
     /// Takes a frame that has come, and returns it unless it belongs to the login.
@@ -132,10 +132,11 @@ impl NodeLogin {
         match &mut self.side {
             Side::Calling(caller, held) => match caller.take(now.mono, &frame)? {
                 CallerStep::Other => return Ok(Some(frame)),
-                CallerStep::Send(next) => output.push(Piece::Memory(next)),
+                CallerStep::Send(next) => output.push(ReplyPiece::Memory(next)),
                 CallerStep::LoggedIn => {
                     self.deadline = None;
-                    held.drain(..).for_each(|it| output.push(Piece::Memory(it)));
+                    held.drain(..)
+                        .for_each(|it| output.push(ReplyPiece::Memory(it)));
                 }
             },
             Side::Listening(side) if side.door.lets_pass(now.mono, &frame) => {
@@ -155,11 +156,11 @@ impl NodeLogin {
                         return Err("this listener serves other nodes only".to_owned());
                     }
                     Verdict::Ignore => {}
-                    Verdict::Reply(reply) => output.push(Piece::Memory(reply)),
+                    Verdict::Reply(reply) => output.push(ReplyPiece::Memory(reply)),
                     Verdict::Admit(reply, admitted) => {
                         side.authorize(&admitted.principal)?;
                         self.deadline = None;
-                        output.push(Piece::Memory(reply));
+                        output.push(ReplyPiece::Memory(reply));
                     }
                     Verdict::Refuse(reply) => {
                         side.last_words = reply;
@@ -177,7 +178,7 @@ impl NodeLogin {
             let report = side.door.shut(LoginFailure::Late);
             side.tell(report);
             if let Some(reply) = side.last_words.take() {
-                output.push(Piece::Memory(reply));
+                output.push(ReplyPiece::Memory(reply));
             }
         }
     }

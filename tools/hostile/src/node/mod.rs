@@ -12,7 +12,7 @@ use bytes::Bytes;
 use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition};
 use chronik_node::{
     Client, ClusterView, ConnectionId, Directory, DirectoryInput, Frontend, FrontendInput,
-    FrontendOutput, Message, Order, PartitionAnswer, PeersInput, Pieces, Quorum, QuorumInput,
+    FrontendOutput, Message, Order, PartitionAnswer, PeersInput, Quorum, QuorumInput, ReplyPieces,
     Shard, ShardId, ShardInput, ShardOutputs, ShardReply,
 };
 use chronik_storage::request::{DiskDone, DiskRequest};
@@ -30,7 +30,7 @@ const STEP_NS: u64 = 1_000;
 #[derive(Debug)]
 pub enum Told {
     /// A whole reply.
-    Reply(ConnectionId, Pieces),
+    Reply(ConnectionId, ReplyPieces),
     /// It was closed, for this reason.
     Closed(ConnectionId, String),
 }

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 use chronik_model::TopicId;
 use chronik_model::rng::Rng;
 use chronik_node::api::served_versions;
-use chronik_node::{ClusterView, ConnectionId, FrameLimits, FrameReader, Pieces};
+use chronik_node::{ClusterView, ConnectionId, FrameLimits, FrameReader, ReplyPieces};
 use chronik_protocol::produce::ProduceRequest;
 use chronik_protocol::{ApiKey, RequestHeader};
 
@@ -464,7 +464,7 @@ impl Client {
     }
 
     /// Takes replies, each of which must be that of the oldest request without one.
-    fn take(&mut self, pieces: Pieces) -> Result<(), Failure> {
+    fn take(&mut self, pieces: ReplyPieces) -> Result<(), Failure> {
         let mut bytes = BytesMut::from(pieces.joined().ok_or("a reply that lies in a file")?);
         let mut reader = FrameReader::new(FrameLimits::DEFAULT);
         while let Some(frame) = reader.next(&mut bytes).map_err(|error| error.to_string())? {

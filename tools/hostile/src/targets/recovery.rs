@@ -6,7 +6,7 @@ use chronik_storage::checkpoint::{CHECKPOINT_PATHS, Checkpoint};
 use chronik_storage::disk::Disk;
 use chronik_storage::journal::format::FRAME_ALIGNMENT;
 use chronik_storage::journal::ring::ring_path;
-use chronik_storage::recovery::{CLEAN_SHUTDOWN_PATH, Recovered, clean_marker, recover};
+use chronik_storage::recovery::{CLEAN_SHUTDOWN_PATH, RecoveredDirectory, clean_marker, recover};
 
 use super::mirrors::NUMBERS;
 use super::reads::damage_a_batch;
@@ -194,7 +194,7 @@ const MOST_FILE_BYTES: usize = 1 << 20;
 /// What recovery reads at once, for each of the files that it has open.
 const WINDOWS_BYTES: u64 = 8 << 20;
 
-fn check(recovered: &Recovered) -> Result<(), Failure> {
+fn check(recovered: &RecoveredDirectory) -> Result<(), Failure> {
     for log in &recovered.logs {
         if log.log_start > log.log_end {
             let (start, end) = (log.log_start, log.log_end);
@@ -204,11 +204,11 @@ fn check(recovered: &Recovered) -> Result<(), Failure> {
     Ok(())
 }
 
-fn outcome(recovered: &Recovered) -> (Vec<Ends>, usize) {
+fn outcome(recovered: &RecoveredDirectory) -> (Vec<Ends>, usize) {
     (ends(recovered), recovered.report.warnings.len())
 }
 
-fn ends(recovered: &Recovered) -> Vec<Ends> {
+fn ends(recovered: &RecoveredDirectory) -> Vec<Ends> {
     let logs = recovered.logs.iter();
     logs.map(|log| (log.log_id.0, log.log_start.0, log.log_end.0))
         .collect()

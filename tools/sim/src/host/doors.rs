@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::Mono;
-use chronik_node::{ConnectionId, FrameError, FrameLimits, FrameReader, Pieces, SocketState};
+use chronik_node::{ConnectionId, FrameError, FrameLimits, FrameReader, ReplyPieces, SocketState};
 
 use crate::network::{Piece, WireId};
 
@@ -20,7 +20,7 @@ pub(super) struct Door {
     scratch: BytesMut,
     last_received: Mono,
     /// Replies with records that are on their way, each with when it was sent. They hold their memory until they arrive.
-    pub(super) unsent: VecDeque<(Mono, Pieces)>,
+    pub(super) unsent: VecDeque<(Mono, ReplyPieces)>,
 }
 
 /// What a read of a connection gives.

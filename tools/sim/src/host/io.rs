@@ -1,7 +1,7 @@
 //! Where a broker's machines meet connections and the disk.
 
 use chronik_model::LogId;
-use chronik_node::{Client, ConnectionId, DirectoryInput, Frontend, FrontendInput, Pieces};
+use chronik_node::{Client, ConnectionId, DirectoryInput, Frontend, FrontendInput, ReplyPieces};
 use chronik_sim_disk::SimDisk;
 use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::request::{DiskDone, DiskOp};
@@ -116,7 +116,7 @@ impl Node {
         stage: &mut Stage,
         moment: &Moment,
         to: (u16, ConnectionId),
-        pieces: Pieces,
+        pieces: ReplyPieces,
     ) {
         let (frontend, id) = to;
         let Some(door) = self.doors.get(frontend, id) else {
@@ -125,7 +125,7 @@ impl Node {
         let wire = door.wire;
         // The simulated disk reads: it never pins a file.
         let bytes = pieces.clone().joined().unwrap_or_default();
-        if matches!(&pieces, Pieces::Many(all) if all.len() > 1) {
+        if matches!(&pieces, ReplyPieces::Many(all) if all.len() > 1) {
             door.unsent.push_back((moment.now.mono, pieces));
             let at = self.delays.network(stage.now);
             moment.at(stage, at, HostEvent::Sent(frontend, id));

@@ -1,6 +1,8 @@
 //! What a Fetch answers when its shard finds batches without records.
 
-use chronik_messages::{FetchedPart, FrontendInput, InBucket, Piece, ShardReply, ShardRequest};
+use chronik_messages::{
+    FetchedPart, FrontendInput, InBucket, ReplyPiece, ShardReply, ShardRequest,
+};
 use chronik_model::batch::{BatchBuilder, BatchSpec, batches};
 use chronik_model::{ErrorCode, Offset};
 use chronik_protocol::ApiKey;
@@ -29,7 +31,9 @@ fn read(log: &str, from: Offset, count: usize) -> FetchedPart {
     let wanted = (0..).zip(log.chars()).filter(|it| it.0 >= from.0);
     let loaded = wanted.take(count).take_while(|it| it.1 != '?');
     let found = Vec::from_iter(loaded.map(batch));
-    let pieces = found.chunks(2).map(|it| Piece::Memory(it.concat().into()));
+    let pieces = found
+        .chunks(2)
+        .map(|it| ReplyPiece::Memory(it.concat().into()));
     FetchedPart {
         high_watermark: Offset(log.len().try_into().unwrap()),
         bucket: match found.is_empty() {

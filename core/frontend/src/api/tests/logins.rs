@@ -72,7 +72,7 @@ fn log_in(frontend: &mut Frontend, at_ms: i64, password: &str) -> bool {
     let mut frame = caller.begin(Mono(0)).unwrap();
     loop {
         let sent = FrontendInput::Frame(CONNECTION, frame.slice(4..));
-        let Some(FrontendOutput::Send(_, chronik_messages::Pieces::One(reply))) =
+        let Some(FrontendOutput::Send(_, chronik_messages::ReplyPieces::One(reply))) =
             step(frontend, at_ms, sent).pop()
         else {
             return false;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_messages::{
-    Client, ConnectionId, FetchedPart, FrontendId, FrontendInput, InBucket, Piece, ShardReply,
+    Client, ConnectionId, FetchedPart, FrontendId, FrontendInput, InBucket, ReplyPiece, ShardReply,
     ShardRequest, Ticket,
 };
 use chronik_model::batch::{BatchBuilder, BatchSpec};
@@ -238,7 +238,7 @@ fn from_bucket(ticket: Ticket, records: &'static [u8]) -> FrontendInput {
             [] => InBucket::Loading,
             _ => InBucket::Yes,
         },
-        records: vec![Piece::Memory(records.into())],
+        records: vec![ReplyPiece::Memory(records.into())],
         bytes: records.len(),
         ..FetchedPart::empty(0, ErrorCode::None)
     }];

@@ -5,8 +5,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_controller::ControllerRequest;
 use chronik_messages::{
-    Acquire, AcquiredPart, Client, FrontendId, FrontendInput, Piece, SessionReply, SessionRequest,
-    ShardReply, ShardRequest, ShareMember, ShareReply, ShareRequest, Ticket, TunnelId,
+    Acquire, AcquiredPart, Client, FrontendId, FrontendInput, ReplyPiece, SessionReply,
+    SessionRequest, ShardReply, ShardRequest, ShareMember, ShareReply, ShareRequest, Ticket,
+    TunnelId,
 };
 use chronik_model::{ErrorCode, Offset, TopicId, TopicPartition};
 use chronik_protocol::messages::{MetadataRequest, decode_request, encode_response};
@@ -199,7 +200,7 @@ impl Bench {
         let part = AcquiredPart {
             partition: acquire.partitions[0],
             error,
-            records: vec![Piece::Memory(vec![7; bytes].into())],
+            records: vec![ReplyPiece::Memory(vec![7; bytes].into())],
             bytes,
             acquired: vec![acquired; (count > 0).into()],
             count,

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use chronik_messages::{AcquiredPart, Noted, NotedTraffic, Piece, Pieces, ShardId, ShardRequest};
+use chronik_messages::{
+    AcquiredPart, Noted, NotedTraffic, ReplyPiece, ReplyPieces, ShardId, ShardRequest,
+};
 use chronik_model::{ErrorCode, TopicId, TopicPartition};
 use chronik_protocol::messages::encode_response;
 use chronik_protocol::share::{
@@ -36,13 +38,13 @@ pub(super) struct Answer {
 pub(super) struct Entry {
     pub(super) error: ErrorCode,
     pub(super) acknowledge_error: ErrorCode,
-    pub(super) records: Vec<Piece>,
+    pub(super) records: Vec<ReplyPiece>,
     pub(super) acquired: Vec<AcquiredRecords>,
 }
 
 impl Entry {
     fn bytes(&self) -> usize {
-        self.records.iter().map(Piece::len).sum()
+        self.records.iter().map(ReplyPiece::len).sum()
     }
 
     /// The error that sends the client to another leader.
@@ -95,7 +97,10 @@ impl Answer {
     }
 
     /// The whole frame. Without `addresses` it names no leaders.
-    pub(super) fn encode(self, addresses: Option<Addresses<'_>>) -> Result<Pieces, HandlerError> {
+    pub(super) fn encode(
+        self,
+        addresses: Option<Addresses<'_>>,
+    ) -> Result<ReplyPieces, HandlerError> {
         let mut endpoints = Vec::new();
         let mut topics: Vec<(TopicId, Vec<FetchedPartition>)> = Vec::new();
         let mut records = Vec::with_capacity(self.entries.len());
@@ -135,7 +140,7 @@ impl Answer {
         let (version, correlation_id) = (self.version, self.correlation_id);
         if self.api_key == ApiKey::ShareAcknowledge {
             let frame = encode_response(1, correlation_id, version, &acknowledged(response))?;
-            return Ok(Pieces::One(frame));
+            return Ok(ReplyPieces::One(frame));
         }
         let frame = response.frame(version, correlation_id, records.iter().map(|it| it.0))?;
         let records = records.into_iter().filter(|it| it.0 > 0);

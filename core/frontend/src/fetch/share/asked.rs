@@ -12,7 +12,7 @@ use chronik_protocol::share::{
 };
 use chronik_protocol::{ApiKey, TopicRef};
 use chronik_security::authorizer::Resource;
-use chronik_share::partition::Acks;
+use chronik_share::partition::ShareAcks;
 use chronik_share::session::Step;
 
 use super::Answer;
@@ -36,7 +36,7 @@ pub(super) struct Asked {
     pub(super) fetches: bool,
     pub(super) wants: Wants,
     /// Those that have passed the checks here.
-    pub(super) acks: BTreeMap<TopicPartition, Acks>,
+    pub(super) acks: BTreeMap<TopicPartition, ShareAcks>,
 }
 
 /// The limits of a fetch.
@@ -184,8 +184,8 @@ fn acknowledgements(
     context: &Context<'_>,
     body: &ShareFetchRequest,
     answer: &mut Answer,
-) -> BTreeMap<TopicPartition, Acks> {
-    let mut all: BTreeMap<_, Acks> = BTreeMap::new();
+) -> BTreeMap<TopicPartition, ShareAcks> {
+    let mut all: BTreeMap<_, ShareAcks> = BTreeMap::new();
     let has_any = batches(body).next().is_some();
     if !has_any && answer.api_key == ApiKey::ShareFetch {
         return all;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_messages::{ClusterView, Piece, ShareMember};
+use chronik_messages::{ClusterView, ReplyPiece, ShareMember};
 use chronik_model::{ErrorCode, NodeId, TopicPartition};
 use chronik_protocol::messages::{decode_response, encode_request};
 use chronik_protocol::share::{
@@ -14,7 +14,7 @@ use chronik_protocol::share::{
     ShareFetchRequest, ShareFetchResponse, SharePartition, ShareTopic,
 };
 use chronik_protocol::{ApiKey, RequestHeader};
-use chronik_share::partition::Acks;
+use chronik_share::partition::ShareAcks;
 use chronik_share::session::Stepped;
 
 use super::acquiring::most_bytes;
@@ -33,7 +33,7 @@ const PARTIAL_WAIT_MS: i64 = 50;
 #[derive(Debug, Default)]
 struct Part {
     fetched: Vec<TopicPartition>,
-    acks: BTreeMap<TopicPartition, Acks>,
+    acks: BTreeMap<TopicPartition, ShareAcks>,
     max_records: u32,
 }
 
@@ -164,7 +164,7 @@ fn request(asked: &Asked, part: &Part) -> ShareFetchRequest {
     }
     for (partition, (is_fetched, acks)) in named {
         let (topic_id, partition_index) = (partition.topic_id, partition.partition.0);
-        let acks = acks.into_iter().flat_map(Acks::as_slice);
+        let acks = acks.into_iter().flat_map(ShareAcks::as_slice);
         let batches = acks.map(|ack| AcknowledgementBatch {
             first_offset: ack.first.0,
             last_offset: ack.last.0,
@@ -213,7 +213,7 @@ fn take(answer: &mut Answer, part: &Part, response: Option<ShareFetchResponse>) 
             if entry.error.is_none() {
                 entry.error = known(fetched.error_code);
             }
-            entry.records = vec![Piece::Memory(fetched.records)];
+            entry.records = vec![ReplyPiece::Memory(fetched.records)];
             entry.acquired = fetched.acquired_records;
         }
     }

@@ -319,7 +319,7 @@ impl Bench {
         span: (i64, i64),
         kind: i8,
     ) -> (Ticket, ShareRequest) {
-        let mut acks = chronik_share::partition::Acks::default();
+        let mut acks = chronik_share::partition::ShareAcks::default();
         acks.push(span, [kind].into_iter(), true).unwrap();
         let (ticket, who, parts) = (self.ticket(), who(member), vec![(self.partition, acks)]);
         (ticket, ShareRequest::Acknowledge { ticket, who, parts })

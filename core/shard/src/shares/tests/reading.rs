@@ -1,6 +1,6 @@
 //! Which batches members get, and which offsets the leader finishes by itself.
 
-use chronik_messages::{AcquiredPart, Pieces, SentMarker};
+use chronik_messages::{AcquiredPart, ReplyPieces, SentMarker};
 use chronik_model::batch::{self, BatchBuilder, BatchSpec, ControlKind, Marker, ProducerState};
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::config::ShareConfig;
@@ -55,7 +55,7 @@ impl Bench {
 
 /// The offsets of the records that a part carries.
 fn sent(part: &AcquiredPart) -> Vec<i64> {
-    let bytes = Pieces::Many(part.records.clone()).joined().unwrap();
+    let bytes = ReplyPieces::Many(part.records.clone()).joined().unwrap();
     assert_eq!(bytes.len(), part.bytes);
     let (mut offsets, mut scratch) = (Vec::new(), Decompressor::new());
     for batch in batch::batches(&bytes).map(Result::unwrap) {

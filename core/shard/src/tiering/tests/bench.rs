@@ -7,8 +7,8 @@ use bytes::Bytes;
 use chronik_controller::{ControllerRequest, MetadataDelta, TierRequest};
 use chronik_messages::{
     Acks, Asker, ClusterView, FetchKind, FetchPart, FetchParts, FetchedPart, Leadership, Message,
-    PartitionAnswer, PartitionOp, PeersInput, Piece, Pieces, ProducePart, QuorumInput, SentMarker,
-    ShardInput, ShardReply, ShardRequest, TierInput, TierNews,
+    PartitionAnswer, PartitionOp, PeersInput, ProducePart, QuorumInput, ReplyPiece, ReplyPieces,
+    SentMarker, ShardInput, ShardReply, ShardRequest, TierInput, TierNews,
 };
 use chronik_model::batch::{
     BatchBuilder, BatchHeader, BatchSpec, ControlKind, Marker, ProducerState, batches,
@@ -759,7 +759,7 @@ pub(super) fn offsets(found: &FetchedPart) -> Vec<i64> {
 }
 
 pub(super) fn records(found: &FetchedPart) -> Bytes {
-    Pieces::Many(found.records.clone()).joined().unwrap()
+    ReplyPieces::Many(found.records.clone()).joined().unwrap()
 }
 
 fn offset_of(answer: Option<PartitionAnswer>) -> Result<i64, ErrorCode> {
@@ -786,8 +786,11 @@ fn frame(partition: TopicPartition, found: &FetchedPart) -> Bytes {
     });
     let frame = writer.finish(&[]).unwrap();
     let pieces = frame.pieces().map(|piece| match piece {
-        FetchPiece::Own(bytes) => Piece::Memory(bytes),
-        FetchPiece::Records(_) => Piece::Memory(records(found)),
+        FetchPiece::Own(bytes) => ReplyPiece::Memory(bytes),
+        FetchPiece::Records(_) => ReplyPiece::Memory(records(found)),
     });
-    Pieces::Many(pieces.collect()).joined().unwrap().slice(4..)
+    ReplyPieces::Many(pieces.collect())
+        .joined()
+        .unwrap()
+        .slice(4..)
 }

@@ -6,7 +6,7 @@ use chronik_sim_disk::{Action, Crash, Failure, Fault};
 use chronik_storage::disk::{Disk, DiskErrorKind};
 use chronik_storage::log::LogConfig;
 use chronik_storage::request::DiskOp;
-use chronik_storage::store::Append;
+use chronik_storage::store::LogAppend;
 
 use super::{DURABLE, LAZY, Story};
 use crate::model::{batch, config, read_all};
@@ -357,7 +357,7 @@ fn check_append_times(steps: &[(i64, i64)], flush_messages: u64) {
         .map(|(wall, expected)| {
             let bytes = batch(&mut story.rng, 1, 6000, None);
             let header = BatchHeader::parse(&bytes).unwrap();
-            let append = Append {
+            let append = LogAppend {
                 header: &header,
                 batch: &bytes,
                 leader_epoch: LeaderEpoch(0),

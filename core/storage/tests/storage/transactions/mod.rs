@@ -16,7 +16,7 @@ use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::SequenceCheck;
 use chronik_storage::log::transactions::AbortedTransaction;
 use chronik_storage::log::{LogConfig, PartitionLog};
-use chronik_storage::store::{Append, Completion, ReadOutcome, ReadRequest};
+use chronik_storage::store::{Completion, LogAppend, ReadOutcome, ReadRequest};
 
 use super::crash::LIMITS;
 use super::model::{COMPACTION, config, partition};
@@ -96,7 +96,7 @@ impl World {
             let check = self.log().producers.check(&sequenced);
             assert_eq!(check, Ok(SequenceCheck::New));
         }
-        let append = Append {
+        let append = LogAppend {
             header: &header,
             batch: &batch,
             leader_epoch: self.leader_epoch,

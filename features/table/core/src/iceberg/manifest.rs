@@ -45,7 +45,6 @@ pub struct Partition {
 
 /// What lets a reader skip or split a file, and what only other engines write.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "they have the names of the specification")]
 pub struct Metrics {
     pub column_sizes: Option<Vec<Pair<u64>>>,
     pub value_counts: Option<Vec<Pair<u64>>>,

@@ -34,7 +34,6 @@ pub enum Type {
 
 /// A type without parts. Times are in microseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "they have the names of the specification")]
 pub enum Primitive {
     Boolean,
     Int,

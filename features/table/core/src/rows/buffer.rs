@@ -26,7 +26,6 @@ pub struct Column {
 
 /// The values of a column.
 #[derive(Debug)]
-#[expect(missing_docs, reason = "they have the names of Parquet")]
 pub enum Values {
     Boolean(Vec<bool>),
     Int32(Vec<i32>),
