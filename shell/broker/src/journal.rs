@@ -3,17 +3,19 @@
 //! commits to writers, and begins the next one when [`Underway`] says so.
 //!
 //! While the thread waits, an event loop may take its place: for a few records, waking the thread and
-//! being woken by it would take as long as the write. While commits [linger](Linger), the fetcher takes its place.
+//! being woken by it would take as long as the write. While commits [linger](chronik_storage::journal::Linger), the fetcher takes its place.
+
+mod handle;
 
 use std::collections::VecDeque;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_disk::filesystem::free_bytes;
 use chronik_disk::journal_files::JournalFiles;
-use chronik_disk::journal_writers::{JournalWriters, Written};
+use chronik_disk::journal_writers::JournalWriters;
 use chronik_disk::pacing;
 use chronik_disk::spare::Spare;
 use chronik_memory::{Kind, Lease};
@@ -21,15 +23,17 @@ use chronik_metrics::JournalCounters;
 use chronik_model::usage::StateKind;
 use chronik_model::{Mono, Now, mutant};
 use chronik_node::{DirectoryInput, ShardInput, ShardReply};
-use chronik_runtime::freeze::{Beat, Role};
+use chronik_runtime::freeze::Role;
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::journal::underway::SMALL_COMMIT_BYTES;
-use chronik_storage::journal::{Commit, JournalStart, Linger, Ring, RingError, Underway, Waiting};
+use chronik_storage::journal::{Commit, JournalStart, Ring, RingError, Underway, Waiting};
 
 use crate::hub::Hub;
 use crate::links::LinksMessage;
+pub(crate) use handle::JournalHandle;
+use handle::{Rest, Waited, Wanted};
 
 /// Free space is looked at whenever segments have taken this much. Another process may have taken most of it
 /// meanwhile, and to look costs a microsecond.
@@ -42,205 +46,6 @@ const NAME_CHECK: Duration = Duration::from_secs(1);
 const QUICK_COMMIT: Duration = Duration::from_micros(500);
 /// After a longer commit the next one does not linger: a fetcher reads nothing while it writes.
 const LONGEST_FETCHER_COMMIT: Duration = Duration::from_millis(3);
-
-#[derive(Debug, Default)]
-struct Wanted {
-    /// Some shard has something to write.
-    commit: bool,
-    /// What the writers have done.
-    written: Vec<Written>,
-    /// A checkpoint is durable: files before this point are free.
-    trim: Option<JournalStart>,
-    /// The directory failed: nothing is trimmed any more.
-    offline: bool,
-    stop: bool,
-}
-
-/// What ends the rest of the journal thread, beside trims and ends of writes.
-#[derive(Debug, Clone, Copy, Default)]
-struct Rest {
-    /// No commit may begin, so marks do not.
-    is_held: bool,
-    /// A stop waits for the writes under way.
-    is_writing: bool,
-    longest: Option<Duration>,
-}
-
-/// How other threads talk to the journal thread.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct JournalHandle {
-    shared: Arc<Shared>,
-}
-
-#[derive(Debug, Default)]
-struct Shared {
-    wanted: Mutex<Wanted>,
-    wake: Condvar,
-    beat: Beat,
-    /// Mirrors `Wanted::commit`, so that most marks take no lock.
-    marked: AtomicBool,
-    /// No other lock is taken while this one is held.
-    linger: Mutex<Linger>,
-    used_files: AtomicU64,
-    /// Bytes that were written since free space was looked at.
-    grown_bytes: AtomicU64,
-    /// The last commit was quick: the next one is likely to be the same.
-    quick: AtomicBool,
-    /// The journal, for whoever commits. It is locked before any shard, and never waited for but by
-    /// its own thread.
-    journal: Mutex<Option<Journal>>,
-}
-
-impl JournalHandle {
-    /// A shard has something to write.
-    pub(crate) fn mark(&self) {
-        if !self.linger().is_on() {
-            self.wake();
-        }
-    }
-
-    fn wake(&self) {
-        if !self.shared.marked.swap(true, Ordering::AcqRel) {
-            self.shared.beat.call();
-            lock(&self.shared.wanted).commit = true;
-            self.shared.wake.notify_one();
-        }
-    }
-
-    pub(crate) fn linger(&self) -> MutexGuard<'_, Linger> {
-        lock(&self.shared.linger)
-    }
-
-    /// Makes a commit that has lingered long enough. A fetcher calls this after each turn, with no lock held.
-    pub(crate) fn commit_if_due(&self, now: Mono) {
-        if self.linger().claim(now) {
-            self.try_commit();
-            self.linger().release();
-            // Marks have woken nobody so far.
-            self.mark();
-        }
-    }
-
-    /// Commits on the calling thread what the shards have waiting, if nobody else does and the disk is
-    /// quick. Otherwise returns `false`, and [`JournalHandle::mark`] is due. Called with no lock held.
-    pub(crate) fn commit_here(&self) -> bool {
-        let is_quick = self.shared.quick.load(Ordering::Relaxed);
-        let is_marked = self.shared.marked.load(Ordering::Acquire);
-        is_quick && !is_marked && !self.linger().is_on() && self.try_commit()
-    }
-
-    fn try_commit(&self) -> bool {
-        let mut place = self.shared.journal.try_lock().ok();
-        let journal = place.as_mut().and_then(|place| place.as_mut());
-        journal.is_some_and(Journal::commit_for_a_loop)
-    }
-
-    /// Waits until there is something to do.
-    fn wait(&self, rest: Rest) -> Wanted {
-        let (wanted, wake) = (lock(&self.shared.wanted), &self.shared.wake);
-        if rest.is_held {
-            // The turn behind this rest looks at all shards.
-            self.shared.marked.store(true, Ordering::Release);
-        }
-        let rests = |it: &mut Wanted| {
-            let is_called = (it.commit && !rest.is_held) || (it.stop && !rest.is_writing);
-            !is_called && it.trim.is_none() && it.written.is_empty()
-        };
-        let mut wanted = match rest.longest {
-            Some(longest) => {
-                let waited = wake.wait_timeout_while(wanted, longest, rests);
-                waited.unwrap_or_else(|it| it.into_inner()).0
-            }
-            None => (wake.wait_while(wanted, rests)).unwrap_or_else(|it| it.into_inner()),
-        };
-        self.shared.marked.store(false, Ordering::Release);
-        Wanted {
-            commit: std::mem::take(&mut wanted.commit),
-            written: std::mem::take(&mut wanted.written),
-            trim: wanted.trim.take(),
-            offline: wanted.offline,
-            stop: wanted.stop,
-        }
-    }
-
-    /// Waits for a trim, or for as long as nothing else is to be looked at. Where no trim can come any
-    /// more that is a failure.
-    fn wait_for_trim(&self) -> Result<Waited, DiskError> {
-        let wanted = lock(&self.shared.wanted);
-        let nothing_yet =
-            |wanted: &mut Wanted| wanted.trim.is_none() && !wanted.offline && !wanted.stop;
-        let waited = (self.shared.wake).wait_timeout_while(wanted, FREE_SPACE_RETRY, nothing_yet);
-        let (mut wanted, timeout) = waited.unwrap_or_else(|it| it.into_inner());
-        if let Some(start) = wanted.trim.take() {
-            return Ok(Waited::Trimmed(start));
-        }
-        if timeout.timed_out() {
-            return Ok(Waited::InVain);
-        }
-        let reason = "no room, and nothing is trimmed any more";
-        Err(DiskError::new("journal", DiskErrorKind::Failed, reason))
-    }
-
-    fn written(&self, written: Written) {
-        self.shared.beat.call();
-        lock(&self.shared.wanted).written.push(written);
-        self.shared.wake.notify_one();
-    }
-
-    fn has_work(&self) -> bool {
-        let wanted = lock(&self.shared.wanted);
-        wanted.commit || wanted.trim.is_some()
-    }
-
-    /// Frees the ring files before a checkpoint that is durable.
-    pub(crate) fn trim(&self, start: JournalStart) {
-        lock(&self.shared.wanted).trim = Some(start);
-        self.shared.wake.notify_one();
-    }
-
-    /// Segments take so much: that may be all the disk has, whether the journal is written or not.
-    pub(crate) fn segments_grow(&self, bytes: u64) {
-        let before = self.shared.grown_bytes.fetch_add(bytes, Ordering::Relaxed);
-        if before < FREE_SPACE_EVERY_BYTES && before + bytes >= FREE_SPACE_EVERY_BYTES {
-            self.wake();
-        }
-    }
-
-    /// Has the journal thread look whether the disk is full.
-    pub(crate) fn look_at_free_space(&self) {
-        self.segments_grow(FREE_SPACE_EVERY_BYTES);
-    }
-
-    fn is_free_space_due(&self) -> bool {
-        self.shared.grown_bytes.load(Ordering::Relaxed) >= FREE_SPACE_EVERY_BYTES
-    }
-
-    /// The directory failed: nobody is to wait for room.
-    pub(crate) fn directory_failed(&self) {
-        lock(&self.shared.wanted).offline = true;
-        self.shared.wake.notify_one();
-    }
-
-    /// Ends the thread once nothing waits.
-    pub(crate) fn stop(&self) {
-        lock(&self.shared.wanted).stop = true;
-        self.shared.wake.notify_one();
-    }
-
-    /// Ring files that can not be trimmed yet.
-    pub(crate) fn used_files(&self) -> u64 {
-        self.shared.used_files.load(Ordering::Relaxed)
-    }
-}
-
-/// What waiting for a trim came to.
-#[derive(Debug)]
-enum Waited {
-    /// The ring has room before this.
-    Trimmed(JournalStart),
-    /// Nothing happened for a while.
-    InVain,
-}
 
 /// The journal thread's own state.
 #[derive(Debug)]
@@ -443,7 +248,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Leaves the next commit to the fetcher, if [`Linger`] expects batches of other leaders. Returns whether it does.
+    /// Leaves the next commit to the fetcher, if batches of other leaders are expected. Returns whether it does.
     fn start_linger(&self, now: Mono) -> bool {
         let Some(fetcher) = self.hub.links().map(|it| &it.fetcher) else {
             return false;
