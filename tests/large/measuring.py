@@ -4,6 +4,7 @@ import json
 import math
 import multiprocessing
 import re
+import resource
 import struct
 import time
 from collections.abc import Iterator
@@ -18,7 +19,8 @@ from support.clusters import Cluster
 from support.commands import output_of
 from support.deadline import PATIENCE_S, wait_until
 from support.flink_ids import Pipeline, listed
-from support.proc import memory_mib
+from support.nodes import Node
+from support.proc import cpu_seconds, memory_mib
 
 PROBE = "probe"
 PROBE_PAUSE_S = 0.5
@@ -29,13 +31,16 @@ WITHIN = f"{STEP_TIMEOUT_S // 2}s"
 
 class Cost(NamedTuple):
     seconds: float
+    # Of the nodes and the command.
+    cpu_s: float
     # The peak of the node that has held most during the step.
     memory_mib: float
     # The longest wait for an acknowledgement.
     wait_s: float
 
     def __str__(self) -> str:
-        return f"{self.seconds:.2f} s, {self.memory_mib:.0f} MiB, a producer waited {self.wait_s:.2f} s"
+        used = f"{self.seconds:.2f} s, {self.cpu_s:.2f} CPU-s, {self.memory_mib:.0f} MiB"
+        return f"{used}, a producer waited {self.wait_s:.2f} s"
 
 
 class Probe:
@@ -97,12 +102,12 @@ class Large:
             # This resets the peak.
             Path(f"/proc/{node.pid}/clear_refs").write_text("5")
         self.probe.take_wait()
-        began = time.monotonic()
+        began, cpu_before = time.monotonic(), cpu_s(nodes)
         yield
-        seconds = time.monotonic() - began
+        seconds, used = time.monotonic() - began, cpu_s(nodes) - cpu_before
         while name in self.costs:
             name += " again"
-        self.costs[name] = Cost(seconds, max(memory_mib(it.pid) for it in nodes), self.probe.take_wait())
+        self.costs[name] = Cost(seconds, used, max(memory_mib(it.pid) for it in nodes), self.probe.take_wait())
         print(f"{self.content.scale:g} {name}: {self.costs[name]}", flush=True)
 
     def run(self, line: str, *more: object, on: Cluster | None = None, **options: Any) -> str:
@@ -112,6 +117,12 @@ class Large:
 
     def json(self, line: str, *more: object, on: Cluster | None = None) -> Any:
         return json.loads(self.run(line, *more, "--output", "json", on=on))
+
+
+def cpu_s(nodes: list[Node]) -> float:
+    """What these nodes have used so far, and all commands that have ended."""
+    commands = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return commands.ru_utime + commands.ru_stime + sum(cpu_seconds(it.pid) for it in nodes)
 
 
 def assert_lists(bootstrap: str, ids: list[str]) -> None:

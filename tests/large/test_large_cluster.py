@@ -1,7 +1,7 @@
 """Seven nodes with 30,000 partitions, 5,000 groups, a million transactional ids and 10,000 schemas.
 
 Commands, the console, scrapes, a backup and a mirror give whole answers, and hold no producer up. All of it runs at a
-tenth first, and time and memory may grow no faster than the counts. The tests of one size share their cluster, and
+tenth first, and CPU time and memory may grow no faster than the counts. The tests of one size share their cluster, and
 the promotion comes last because it fences the topics. With `-s`, each step prints its costs at once.
 """
 
@@ -31,11 +31,9 @@ LONGEST_WAIT_S = 1.0
 # In these steps the producer's own nodes change all their partitions at once, and take turns on two cores.
 ALL_AT_ONCE, LONGEST_WAIT_ALL_AT_ONCE_S = ("mirror reverse", "mirror failover"), LONGEST_WAIT_S * NODES / 2
 SECOND_NICENESS = 7
-# Ten times the counts may take twice ten times as long, and this much more, as short steps are mostly noise.
+# Ten times the counts may take twice ten times the CPU-seconds, and this much more, as short steps are mostly noise.
+# Quadratic work would take a hundred times as much.
 GROWTH, NOISE_S = 20, 3.0
-# These steps share the cores with the periodic work of fourteen nodes, which grows too. At a tenth they may end before
-# most of it is due. Quadratic work would take a hundred times as long.
-BESIDE_A_MIRROR, GROWTH_BESIDE_A_MIRROR = ("mirror promote", "mirror reverse"), 40
 # By scale and step.
 COSTS: dict[float, dict[str, Cost]] = {}
 
@@ -300,7 +298,6 @@ def test_time_and_memory_grow_no_faster_than_the_counts(record_property):
     for name in (it for it in whole if it in tenth):
         small, big = tenth[name], whole[name]
         record_property(name, line := f"{big}; at a tenth {small}")
-        growth = GROWTH_BESIDE_A_MIRROR if name.startswith(BESIDE_A_MIRROR) else GROWTH
-        if big.seconds > growth * small.seconds + NOISE_S or big.memory_mib > 10 * small.memory_mib:
+        if big.cpu_s > GROWTH * small.cpu_s + NOISE_S or big.memory_mib > 10 * small.memory_mib:
             too_fast[name] = line
     assert too_fast == {}

@@ -1,6 +1,7 @@
 """TLS under load: certificates are renewed, and handshakes stall."""
 
 import itertools
+import statistics
 import threading
 import time
 import urllib.request
@@ -122,3 +123,5 @@ def test_stalled_handshakes_delay_no_producer_and_end_after_30_s(request, tmp_pa
     assert 29 < closed.result() < 32
     # The machine only adds delays. What the handshakes cost is in the best round too.
     assert min(beside) <= 1.5 * min(alone), (alone, beside)
+    # A delay in most rounds would leave the best one alone.
+    assert statistics.median(beside) <= 3 * statistics.median(alone), (alone, beside)

@@ -175,3 +175,6 @@ def test_the_latency_of_produce(request: pytest.FixtureRequest, record_property)
     without, beside = map(min, p99s.values())
     record_property("p99", f"{without:.2f} ms without a table {p99s[False]}, {beside:.2f} ms with one {p99s[True]}")
     assert beside <= without + TIME_SLICE_MS or not IS_FULL, p99s
+    # A delay in most rounds would leave the best one alone.
+    usual_without, usual_beside = map(statistics.median, p99s.values())
+    assert usual_beside <= 2 * usual_without + 2 * TIME_SLICE_MS or not IS_FULL, p99s

@@ -252,6 +252,7 @@ mod chosen {
         SnapshotForgetsMirrors: "a snapshot of the metadata leaves out what topics keep of their mirrors",
         MirrorTrustsAnyCluster: "a mirror uses a connection to another cluster than its source",
         MirrorAppendsUncompared: "a copier appends to a log that it has not compared with the source's",
+        MirrorSkipsPastStart: "a copier that the source's log start has passed begins anew at the source's end",
         MirrorCutsOnLowerEnd: "a copier cuts its log because a leader of the source reports a lower end",
         MirrorCutsWithoutAside: "a copier gives records up without setting them aside",
         LossTakenForDeletion: "a copier follows the log start of a source that has lost its oldest records",

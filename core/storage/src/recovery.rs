@@ -21,7 +21,7 @@ mod scan;
 mod transactions;
 
 use chronik_model::ids::base64_url;
-use chronik_model::{BrokerEpoch, mutant};
+use chronik_model::{BrokerEpoch, TopicPartition, mutant};
 
 use crate::checkpoint::{CHECKPOINT_PATHS, Checkpoint, LogCheckpoint, Vote};
 use crate::disk::{Disk, DiskError, DiskErrorKind, Steady, replace_file};
@@ -64,6 +64,8 @@ pub struct RecoveryReport {
     pub torn: bool,
     /// No checkpoint was left: every segment was scanned.
     pub rebuilt: bool,
+    /// Partitions that stay offline, because the journal has a batch that begins beyond the end of their log.
+    pub gaps: Vec<TopicPartition>,
     /// Things an operator should know, each a sentence naming file and offset.
     pub warnings: Vec<String>,
 }
@@ -75,7 +77,6 @@ pub struct RecoveredDirectory {
     pub logs: Vec<PartitionLog>,
     /// The checkpoint that was written at the end.
     pub checkpoint: Checkpoint,
-    /// What happened.
     pub report: RecoveryReport,
 }
 
@@ -94,6 +95,7 @@ pub fn recover(
     };
     settle(disk, shape)?;
     let loaded = load_checkpoint(disk, &shape.directory_id)?;
+    // If the newest checkpoint is damaged, the one before may name a part of the ring that was overwritten since.
     let outdated = match &loaded {
         Some(checkpoint) => replay.is_outdated(disk, checkpoint.start)?,
         None => true,
@@ -107,6 +109,7 @@ pub fn recover(
         report.clean = true;
         report.stopped_epoch = broker_epoch;
     }
+    // The first pass only reads. A later truncation takes appends back, which the second pass then never writes.
     let mut plans = Plans::default();
     let planned = replay.run(disk, checkpoint.start, &mut |_disk, log_id, operation| {
         plans.note(log_id, &operation);
@@ -129,6 +132,7 @@ pub fn recover(
     )?;
     let outcome = replayer.finish(disk)?;
     report.batches = outcome.batches;
+    report.gaps.clone_from(&outcome.gaps);
     report.warnings.extend(outcome.warnings.iter().cloned());
     remove_stale_files(disk)?;
     upgrade_directory(disk)?;
@@ -141,9 +145,8 @@ pub fn recover(
     })
 }
 
-/// Makes durable what a process that was killed left readable, perhaps no more than that: its last
-/// journal frames, and the name of its checkpoint. Of what they say to remove, nothing is left for a
-/// power cut that takes them back (rule J4).
+/// Syncs the journal and the names of the checkpoints. After a kill they may be only in the page cache. Recovery removes
+/// files on their word, so a power cut must not take them back afterwards (rule J4).
 fn settle(disk: &mut dyn Disk, shape: &DirectoryShape) -> Result<(), DiskError> {
     for file in 0..shape.journal_files {
         match disk.sync(&ring_path(file)) {

@@ -46,6 +46,8 @@ pub(super) struct Recovering {
     starts: Starts,
     /// The log did not journal, so a crash may have taken batches. Those of the journal behind them were not acknowledged.
     may_lack_batches: bool,
+    /// See [`RecoveryReport::gaps`](super::RecoveryReport::gaps).
+    pub(super) has_gap: bool,
     /// Whether the checkpoint has a high watermark for the log.
     has_high_watermark: bool,
     /// Lowest end of a truncation that the checkpoint's transactions may not reflect.
@@ -97,6 +99,7 @@ impl Recovering {
             unsure_from: None,
             starts: Starts::new(from.log_start, from.local_start, &from.epochs),
             may_lack_batches: false,
+            has_gap: false,
             has_high_watermark: from.high_watermark.is_some(),
             lowest_cut: Offset(i64::MAX),
             has_skipped: false,
@@ -484,6 +487,7 @@ impl Recovering {
             return true;
         }
         if !self.may_lack_batches {
+            self.has_gap = true;
             let end = self.log.log_end;
             self.log.failed = Some(format!(
                 "journal: offset {base_offset} of {} does not follow {end}; the partition stays offline",

@@ -40,6 +40,7 @@ pub(super) struct Outcome {
     pub(super) vote: Vote,
     pub(super) next_log_id: u64,
     pub(super) batches: u64,
+    pub(super) gaps: Vec<TopicPartition>,
     pub(super) warnings: Vec<String>,
 }
 
@@ -229,7 +230,7 @@ impl Replayer {
     /// Writes and syncs what is left, so that everything that was recovered is durable.
     pub(super) fn finish(mut self, disk: &mut dyn Disk) -> Result<Outcome, DiskError> {
         let mut logs = Vec::with_capacity(self.logs.len());
-        let mut warnings = Vec::new();
+        let (mut gaps, mut warnings) = (Vec::new(), Vec::new());
         // A replica drops a failed log and creates another one, which has a larger id.
         let newest: BTreeMap<TopicPartition, LogId> = self
             .logs
@@ -251,6 +252,7 @@ impl Replayer {
             }
             recovering.finish(disk, &mut self.unsynced)?;
             warnings.extend(recovering.log.failed.clone());
+            gaps.extend(recovering.has_gap.then_some(recovering.log.partition));
             logs.push(recovering);
         }
         disk.sync_all(std::mem::take(&mut self.unsynced))?;
@@ -273,6 +275,7 @@ impl Replayer {
             vote: self.vote,
             next_log_id: self.next_log_id,
             batches: self.batches,
+            gaps,
             warnings,
         })
     }

@@ -11,7 +11,7 @@ use chronik_storage::log::Mode;
 
 use super::cluster::ClusterChecker;
 use super::gaps::Gaps;
-use super::{Calm, Checker, Excuses, ReplicaChecker, ReplicaState, Rule, Violation};
+use super::{Calm, Checker, Excuses, LogStarts, ReplicaChecker, ReplicaState, Rule, Violation};
 use crate::actor::{ActorId, BrokerId};
 use crate::history::{Entry, Event, Happening};
 use crate::story::Chronicle;
@@ -32,8 +32,8 @@ pub struct Judge {
     gaps: Gaps,
     /// Of a drill.
     calm: Option<Rc<RefCell<Calm>>>,
-    /// A mirror may cut a log, so that its offsets go back.
-    has_mirrors: bool,
+    /// Of a cluster with mirrors. A mirror may cut a log, so that its offsets go back.
+    log_starts: Option<LogStarts>,
     /// See [`Happening::EndForgotten`].
     is_end_forgotten: bool,
     steps: u64,
@@ -56,10 +56,11 @@ impl Judge {
         }
     }
 
-    /// The same for a cluster with mirrors, which begin leader epochs without a fault.
-    pub(crate) const fn with_mirrors(mut self) -> Self {
-        self.has_mirrors = true;
+    /// The same for a cluster with mirrors, which begin leader epochs without a fault. It notes its log starts in `own`.
+    pub(crate) fn with_mirrors(mut self, own: LogStarts, of_source: LogStarts) -> Self {
+        self.log_starts = Some(own);
         if let Some(cluster) = &mut self.cluster {
+            cluster.source_starts = of_source;
             cluster.elections.has_seen_fault = true;
         }
         self
@@ -138,6 +139,7 @@ impl Judge {
 impl Watch for Judge {
     fn after_shard_step(&mut self, step: &ShardStep<'_>) -> Result<(), Violation> {
         self.steps += 1;
+        self.log_starts.iter().for_each(|it| it.note(step));
         if self.checker.shares.is_on() {
             self.show_shares(step);
         }
@@ -148,7 +150,7 @@ impl Watch for Judge {
         if self.steps.is_multiple_of(LOOKS_EVERY * STORE_EVERY) {
             check_store(step)?;
         }
-        if self.cluster.is_some() || self.has_mirrors {
+        if self.cluster.is_some() || self.log_starts.is_some() {
             return Ok(());
         }
         self.look(step)

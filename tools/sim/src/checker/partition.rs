@@ -80,6 +80,8 @@ pub(super) struct Partition {
     shortened_in: i32,
     /// Whether it follows a mirror, which may begin it anew at any offset.
     pub(super) is_mirrored: bool,
+    /// The highest log start that the mirror's source has had.
+    pub(super) source_start: i64,
     /// The log starts beyond the committed records at which replicas of a mirror have begun anew (rule C3).
     skipped_to: BTreeMap<BrokerId, i64>,
     /// A recovery has given it the records below this offset. They are in the bucket, and no replica needs to have them.
@@ -135,7 +137,8 @@ impl Partition {
         epochs: Vec<(i32, i64)>,
     ) -> Result<(), String> {
         self.was_lazy |= replica.is_lazy;
-        if self.is_mirrored && replica.log_start > self.committed.end {
+        let skipped = self.committed.end + 1..=self.source_start;
+        if self.is_mirrored && skipped.contains(&replica.log_start) {
             self.skipped_to.insert(broker, replica.log_start);
         }
         let before = self.running.insert(broker, Running { replica, epochs });

@@ -80,6 +80,7 @@ const CASES: &[(Mutant, MirrorCase)] = &[
     (Mutant::GapNotedLate, MirrorCase::WriteBack),
     (Mutant::MirrorTrustsAnyCluster, MirrorCase::Refused),
     (Mutant::MirrorCutsWithoutAside, MirrorCase::Unclean),
+    (Mutant::MirrorSkipsPastStart, MirrorCase::Outrun),
     (Mutant::OffsetsAheadOfRecords, MirrorCase::Failover),
     (Mutant::BusyGroupOpened, MirrorCase::Promote),
 ];

@@ -112,15 +112,14 @@ impl Host {
     }
 
     /// Other replicas and the bucket know where a log ends. Without them only its files do.
-    fn tell_forgotten_end(&self, stage: &mut Stage, shards: &[Shard]) {
+    fn tell_forgotten_end(&self, stage: &mut Stage, started: &Started) {
         let is_known = |partition: &TopicPartition| {
-            let mut logs = shards.iter().flat_map(Shard::unclaimed);
+            let mut logs = started.shards.iter().flat_map(Shard::unclaimed);
             let log = logs.find(|log| log.partition == *partition);
             let has_end = log.is_some_and(|log| log.log_end.0 > 0)
                 || (stage.bucket.as_ref()).is_some_and(|it| it.has_objects(*partition));
             // Large batches bypass the journal, so what it still has of a removed segment may have a gap.
-            let failure = log.and_then(|log| log.failed.as_ref());
-            let has_gap = failure.is_some_and(|it| it.contains("does not follow"));
+            let has_gap = started.report.gaps.contains(partition);
             self.setup.brokers > 1 || (has_end && !has_gap)
         };
         if let Some(partition) = stage.fileless.values().copied().find(|it| !is_known(it)) {
@@ -138,7 +137,7 @@ impl Host {
         if started.report.rebuilt && damaged {
             stage.happened(Happening::Rebuilt);
             self.tell_forgotten_producers(stage, &started.shards);
-            self.tell_forgotten_end(stage, &started.shards);
+            self.tell_forgotten_end(stage, &started);
         }
         self.tell_damage_in_active_segments(stage);
         let logs = started.shards.iter().flat_map(Shard::unclaimed);

@@ -29,20 +29,25 @@ use self::desk::{Desk, Site};
 pub use self::disaster::{Disaster, disaster};
 use self::pair::Pair;
 use super::{Report, panics};
-use crate::checker::{Excuses, Judge, Rule};
+use crate::checker::{Excuses, Judge, LogStarts, Rule};
 use crate::random::Seed;
-use crate::world::{Counters, Trace, Tracer, Unwatched, Watch, World};
+use crate::world::{Counters, Trace, Tracer, Watch, World};
 
 /// Plays a case through. The report's `last` has the steps of the operator, the faults and the log lines of the mirrors.
 #[must_use]
 pub fn mirror(seed: Seed, case: MirrorCase, has_faults: bool, tracer: Option<Tracer>) -> Report {
     let terms = Terms::draw(seed, case, has_faults);
     let tracer = tracer.map(|it| Rc::new(RefCell::new(it)));
+    let (old, new) = (LogStarts::default(), LogStarts::default());
     let worlds = Site::BOTH.map(|site| {
+        let (own, other) = match site {
+            Site::Old => (old.clone(), new.clone()),
+            Site::New => (new.clone(), old.clone()),
+        };
         let setup = Rc::new(terms.setup(site));
         let watch: Box<dyn Watch> = match (case, site) {
-            (MirrorCase::Unclean, Site::Old) => Box::new(Unwatched),
-            _ => Box::new(Judge::default().of_brokers(setup.brokers).with_mirrors()),
+            (MirrorCase::Unclean, Site::Old) => Box::new(own),
+            _ => Box::new(Judge::default().of_brokers(setup.brokers).with_mirrors(own, other)),
         };
         World::new(
             terms.seed_of(site),

@@ -114,7 +114,8 @@ impl Facts {
             };
         }
         if source_start > end {
-            return Ok(Verdict::BeginAt(source_start));
+            let skips = mutant!(MirrorSkipsPastStart);
+            return Ok(Verdict::BeginAt(if skips { source_end } else { source_start }));
         }
         if source_end < end {
             return match self.epoch_end {

@@ -145,9 +145,9 @@ fn a_high_watermark_goes_back_with_a_new_epoch_only() {
 
 #[test]
 fn only_a_replica_that_has_skipped_to_the_start_of_its_source_may_lack_older_records() {
-    for (lacking, holds) in [(A, true), (B, false)] {
+    for (lacking, source_start, holds) in [(A, 25, true), (A, 24, false), (B, 25, false)] {
         let mut partition = committed(false);
-        partition.is_mirrored = true;
+        (partition.is_mirrored, partition.source_start) = (true, source_start);
         let skipped = Replica {
             log_start: 25,
             log_end: 25,

@@ -17,7 +17,7 @@ use super::case;
 use super::sockets::{Sockets, State};
 use super::stores::{Stores, Url};
 use crate::actor::{BrokerId, Link};
-use crate::checker::{Judge, Rule};
+use crate::checker::{Judge, LogStarts, Rule};
 use crate::clock::Clocks;
 use crate::host::{Host, client_address, resolve};
 use crate::plan::FaultKind;
@@ -51,12 +51,15 @@ pub(super) struct Stand {
     printed: RefCell<Vec<u8>>,
     /// The hash and the steps of the worlds that are gone.
     former: Cell<(u64, u64)>,
+    /// Of all clusters together, as each may mirror any other.
+    log_starts: LogStarts,
 }
 
 impl Stand {
     /// No site has a cluster yet.
     pub(super) fn new(terms: Terms, tracer: Option<Tracer>) -> Self {
-        let worlds = Site::BOTH.map(|site| world(&terms, terms.seed, (site, 0), None));
+        let log_starts = LogStarts::default();
+        let worlds = Site::BOTH.map(|site| world(&terms, terms.seed, site, 0, &log_starts, None));
         let mut desk = Desk::new(terms, worlds);
         desk.story = vec![(Mono(0), format!("brokers: {:?}", terms.brokers))];
         desk.counters = Counters::of(COUNTERS);
@@ -72,6 +75,7 @@ impl Stand {
             has_ended: Cell::new(false),
             printed: RefCell::default(),
             former: Cell::default(),
+            log_starts,
         }
     }
 
@@ -123,7 +127,8 @@ impl Stand {
         let (seed, desk) = (Seed(self.random()), &mut *self.desk());
         self.stores().collect(desk);
         self.stores().forget(site);
-        let world = world(&desk.terms, seed, (site, cluster), self.tracer.as_ref());
+        let tracer = self.tracer.as_ref();
+        let world = world(&desk.terms, seed, site, cluster, &self.log_starts, tracer);
         let gone = self.pair.borrow_mut().replace(desk, site, world);
         self.sockets.borrow_mut().enter(desk, site);
         let (hash, steps) = self.former.get();
@@ -368,11 +373,14 @@ impl Buckets for Stand {
 fn world(
     terms: &Terms,
     seed: Seed,
-    (site, cluster): (Site, u8),
+    site: Site,
+    cluster: u8,
+    starts: &LogStarts,
     tracer: Option<&Rc<RefCell<Tracer>>>,
 ) -> World {
     let setup = Rc::new(case::setup(terms, site, cluster));
-    let judge = Judge::default().of_brokers(setup.brokers).with_mirrors();
+    let judge = Judge::default().of_brokers(setup.brokers);
+    let judge = judge.with_mirrors(starts.clone(), starts.clone());
     let mut world = World::unstarted(seed, &setup, trace_of(site, tracer), Box::new(judge));
     world.stage.bucket = None;
     world
