@@ -80,8 +80,8 @@ pub(crate) fn run(
         ..RestoreOptions::default()
     };
     let elsewhere = Elsewhere::find(backup, &snapshot, &args.topics).map_err(faulty)?;
-    let source = (backup, &snapshot, &elsewhere);
-    let mut report = restore::run(&options, source, &mut cluster).map_err(faulty)?;
+    let restored = restore::run(&options, backup, &snapshot, &elsewhere, &mut cluster);
+    let mut report = restored.map_err(faulty)?;
     // A restore goes on without a damaged one.
     for file in &snapshot.transactional_ids {
         transactional_ids::read(backup, file).map_err(faulty)?;

@@ -57,8 +57,8 @@ fn execute(
             let snapshot = backup.choose(args.which)?;
             let (options, topics) = (&args.options, &args.options.topics);
             let elsewhere = Elsewhere::find(&backup, &snapshot, topics)?;
-            let source = (&backup, &snapshot, &elsewhere);
-            let mut report = restore::run(options, source, &mut connect(globals)?)?;
+            let cluster = &mut connect(globals)?;
+            let mut report = restore::run(options, &backup, &snapshot, &elsewhere, cluster)?;
             elsewhere.report(&snapshot, topics, &mut report);
             report
         }

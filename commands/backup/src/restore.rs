@@ -29,11 +29,13 @@ use plan::Plan;
 
 pub(crate) fn run(
     options: &RestoreOptions,
-    (backup, snapshot, elsewhere): (&Backup, &Snapshot, &Elsewhere<'_>),
+    backup: &Backup,
+    snapshot: &Snapshot,
+    elsewhere: &Elsewhere<'_>,
     cluster: &mut Cluster,
 ) -> Result<Report, CommandError> {
     let began = Instant::now();
-    let plan = Plan::checked(options, (backup, snapshot, elsewhere), cluster)?;
+    let plan = Plan::checked(options, backup, snapshot, elsewhere, cluster)?;
     let mut notes = plan.notes.clone();
     notes.extend(snapshot.held_back());
     notes.extend(schemas::note(&plan, backup, cluster));

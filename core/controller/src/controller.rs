@@ -71,7 +71,7 @@ pub struct Controller {
     succession: Option<Succession>,
     /// The last other node that this one knew as Raft's leader, and when that last spoke.
     predecessor: Option<(NodeId, Mono)>,
-    /// From when this node may hand its role over for being set aside.
+    /// From when a demoted node may hand the controller's role to another.
     sheds_from: Mono,
     /// The offset of the last turn to stop, and when this node learned of it.
     turn_seen: Option<(Offset, Mono)>,
@@ -161,6 +161,7 @@ impl Controller {
                 .iter()
                 .any(|record| matches!(record, MetadataRecord::BrokerChanged { .. }));
         }
+        // A node of a cluster must not start alone: it would elect itself, and its metadata would diverge.
         let newest = recovered
             .entries
             .iter()
@@ -417,6 +418,7 @@ impl Controller {
         );
         self.restarts.note(self.now, &self.image, &image);
         self.image = Arc::new(image);
+        // The image leaves before the replies, so a client that is told of a new topic finds it on this node.
         self.publish(out);
         self.release_replies(out);
     }

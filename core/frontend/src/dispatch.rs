@@ -1,4 +1,7 @@
 //! From a frame to its handler, and from the handler's outcome to a slot.
+//!
+//! Kafka answers the requests of a connection in their order. So each request gets the connection's next slot, and a
+//! reply that is ready waits there until all before it have left.
 
 use std::ops::ControlFlow;
 
@@ -15,6 +18,7 @@ use super::{CloseReason, Connection, Frontend, FrontendOutput, Notice, Observati
 use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
 
 impl Frontend {
+    /// Takes one request of a connection, without its length prefix. [`Frontend::step`] calls this.
     pub(super) fn frame(
         &mut self,
         now: Now,
@@ -27,6 +31,7 @@ impl Frontend {
             return;
         };
         if connection.barrier {
+            // This request may depend on the one in flight, as a Produce does on the creation of its topic.
             connection.backlog.push_back(frame);
             return;
         }
@@ -66,6 +71,8 @@ impl Frontend {
         forwards: bool,
         out: &mut Vec<FrontendOutput>,
     ) -> Result<(), CloseReason> {
+        // Most Produce requests end here. One that differs from the connection's last only in its records reuses the
+        // lookups and permission checks of that one.
         if !forwards && let Some(produced) = self.produce_familiar(now, id, frame, out) {
             return produced;
         }
@@ -161,7 +168,8 @@ impl Frontend {
         closes
     }
 
-    /// Nodes may call on the listener of clients. They need no farewell. Returns the ticket that a call will have.
+    /// If the request is another node's call, marks its connection as a node's and returns the ticket that the call will
+    /// have. A stopping server does not wait for such a connection to learn of the new leaders.
     fn note_call(&mut self, id: ConnectionId, header: &RequestHeader<'_>) -> Option<Ticket> {
         if !is_call(header) || !self.is_from_broker(id) {
             return None;
@@ -220,17 +228,15 @@ impl Frontend {
             }
             Outcome::Telemetry(answer) => {
                 let (connection, random) = (self.connections.of_request(id), self.logins.random());
-                let context = self
-                    .telemetry
-                    .context(now, &self.env.view, connection, random);
-                let reply = answer(context);
+                let view = &self.env.view;
+                let reply = answer(self.telemetry.context(now, view, connection, random));
                 let ticket = self.connections.push(id, Slot::Busy);
                 self.connections
                     .fill(ticket, reply.map(ReplyPieces::One), out);
             }
             Outcome::Random(then) => {
-                let random = self.logins.random();
-                self.start(now, id, then(random), out);
+                let outcome = then(self.logins.random());
+                self.start(now, id, outcome, out);
             }
             Outcome::Controller(request, finish) => {
                 let ticket = self.connections.push(id, Slot::Controller(finish));
@@ -265,7 +271,7 @@ impl Frontend {
                 self.start_partitions(now, id, requests, finish, out);
             }
             Outcome::GroupThen(partition, request, then) => {
-                self.start_group_then(id, (partition, request), then, out);
+                self.start_group_then(id, partition, request, then, out);
             }
             Outcome::Transactions(requests, finish) => {
                 self.start_partitions(now, id, requests, finish, out);

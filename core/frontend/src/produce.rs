@@ -52,7 +52,8 @@ use slot::{Arrival, Part, PartResult, Parts, TopicLabel};
 /// The first version that carries record batches v2.
 const FIRST_BATCH_VERSION: i16 = 3;
 
-/// Who sends more than this in one request, unpacked, keeps others waiting for too long. Clients divide what is refused.
+/// Most bytes of one request after decompression. More would block the event loop for too long. Clients split a batch
+/// that is refused as too large.
 const MOST_UNPACKED_BYTES: u64 = 1 << 30;
 
 /// In Kafka `timeout_ms` never applies to the leader's own disk. After a timeout a client sends again what may be stored.
@@ -68,7 +69,7 @@ struct Terms {
 }
 
 impl Frontend {
-    /// Checks every partition's batch and hands them to the shards.
+    /// Checks every partition's batch and hands them to the shards. The inner error is a request that can not be decoded.
     pub(crate) fn produce(
         &mut self,
         now: Now,
@@ -103,6 +104,7 @@ impl Frontend {
             self.schemas
                 .ask(now, connection, ticket, request.client_id, out);
         }
+        // The connection's next Produce is likely to be the same but for its records: see `produce_familiar`.
         self.remember(id, frame, terms, &produce, &parts);
         let slot = ProduceSlot {
             version: request.version,
@@ -150,7 +152,7 @@ impl Frontend {
         if !slot.arrival.is_answered() {
             self.observations.push(slot.arrival.done(now));
             self.count_refused(slot.refused(), out);
-            // Without answers the closed connection tells of it. The other partitions get theirs.
+            // With `acks=0` a closed connection is the only sign of a refusal. The other batches are appended all the same.
             let mut parts = slot.parts.as_slice().iter();
             let untold = parts.find_map(|part| part.result.error());
             return untold.map_or(Ok(()), |error| {
@@ -212,13 +214,13 @@ impl Frontend {
                     }
                     (None, Ok(checks)) => {
                         let ticket = ticket.of_part(number);
-                        checks.check((ticket, arrival.waits_for()), partition, scratch)
+                        checks.check(ticket, arrival.waits_for(), partition, scratch)
                     }
                     (None, Err(unknown)) => Err(PartResult::Failed(*unknown)),
                 };
                 let checked = match (checked, validated) {
                     (Ok(batch), Some(topic)) => {
-                        (schemas.pass((view, topic), batch, &mut arrival, scratch)).map(Ok)
+                        (schemas.pass(view, topic, batch, &mut arrival, scratch)).map(Ok)
                     }
                     (checked, _) => Some(checked),
                 };
@@ -233,12 +235,14 @@ impl Frontend {
             }
         }
         if arrival.batches < number {
+            // The producer's next batches may be on their way. Their shard must know that the gap before them is retriable.
             setbacks::tell_shards(produce, &parts, shard_count, out);
         }
         (parts, arrival)
     }
 
-    /// Batches of requests in a row are decided.
+    /// Takes a shard's answer to the batches of consecutive requests. `first` is that of the first, and the offsets of the
+    /// others follow from it.
     pub(crate) fn produced(
         &mut self,
         now: Now,
@@ -281,7 +285,7 @@ impl Frontend {
         self.send_responses(id, out);
     }
 
-    /// A batch of a request without an answer is not in the log: the closed connection tells of it.
+    /// A shard has refused a batch with `acks=0`. Closing the connection is the only way to tell the producer.
     pub(crate) fn unanswered(
         &mut self,
         ticket: Ticket,
@@ -334,7 +338,7 @@ impl Frontend {
         let (observed, refused) = (slot.observation(now), slot.refused());
         let untold = match responses.add(slot, addresses, claimed.as_deref().unwrap_or_default()) {
             Ok(_) if connection.pass(ticket.request) => None,
-            // Others of its connection come before it.
+            // Earlier requests of the connection are unanswered, so this reply waits in its slot.
             Ok(start) => Some(Ok(ReplyPieces::One(responses.take_newest(start)))),
             Err(error) => Some(Err(error)),
         };
@@ -360,7 +364,7 @@ impl Frontend {
         }
     }
 
-    /// Sends responses whose turn it was when they were written.
+    /// Sends the responses that [`Frontend::finish_produce`] has gathered, as one piece.
     fn send_responses(&mut self, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
         if let Some(bytes) = self.produce_responses.take() {
             out.push(FrontendOutput::Send(id, ReplyPieces::One(bytes)));
@@ -397,7 +401,7 @@ impl Frontend {
         }
     }
 
-    /// The shard hears of it before any later batch of the connection.
+    /// Refuses a batch that has failed schema validation. Its shard hears of that before any later batch of the connection.
     fn refuse_held(&mut self, part: &ProducePart, why: PartResult, out: &mut Vec<FrontendOutput>) {
         let error = why.error().expect("a refusal has an error");
         let setback = setbacks::of_held(part, error);

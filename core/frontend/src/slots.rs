@@ -164,7 +164,8 @@ impl Frontend {
     pub(super) fn start_group_then(
         &mut self,
         id: ConnectionId,
-        (partition, request): (TopicPartition, Box<GroupRequest>),
+        partition: TopicPartition,
+        request: Box<GroupRequest>,
         then: AfterGroup,
         out: &mut Vec<FrontendOutput>,
     ) {

@@ -1,4 +1,7 @@
 //! The requests of frontends to shards, their replies, and who is asking.
+//!
+//! A Produce travels as one [`ProducePart`] for each partition, and comes back as [`ShardReply::Produced`]. Both carry a
+//! [`Ticket`], by which the reply finds its event loop, connection and request.
 
 mod fetch;
 
@@ -19,11 +22,11 @@ use crate::setbacks::Setback;
 use crate::{Claim, PeerTicket, Permissions, RegistryAnswer, SentMarker, error_code};
 pub use fetch::{FetchPart, FetchParts, FetchedPart, InBucket, Reach, SessionChange};
 
-/// One event loop's frontend.
+/// The index of an event loop, and so of its frontend.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FrontendId(pub u16);
 
-/// One shard.
+/// The index of a shard in its node. It is not stored: the next start may have another number of shards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardId(pub u16);
 
@@ -112,7 +115,6 @@ impl Client {
 pub struct Ticket {
     /// The frontend that has the connection.
     pub frontend: FrontendId,
-    /// The connection.
     pub connection: ConnectionId,
     /// Number of the request on that connection, from 0.
     pub request: u64,
@@ -164,23 +166,20 @@ pub enum Asker {
 /// Bytes of a reply.
 #[derive(Debug, Clone)]
 pub enum ReplyPieces {
-    /// All in one.
     One(Bytes),
-    /// Back to back.
+    /// To be sent one after the other.
     Many(Vec<ReplyPiece>),
 }
 
 /// A part of a reply.
 #[derive(Debug, Clone)]
 pub enum ReplyPiece {
-    /// In memory.
     Memory(Bytes),
     /// In a segment's file, from where it goes to the socket unread.
     File(FileRange),
 }
 
 impl ReplyPiece {
-    /// Its bytes.
     #[must_use]
     #[inline]
     pub const fn len(&self) -> usize {
@@ -190,7 +189,6 @@ impl ReplyPiece {
         }
     }
 
-    /// Whether it has none.
     #[must_use]
     #[inline]
     pub const fn is_empty(&self) -> bool {
@@ -224,7 +222,6 @@ impl ReplyPieces {
         parts.map(|parts| parts.concat().into())
     }
 
-    /// Whether there are none.
     #[must_use]
     #[inline]
     pub fn is_empty(&self) -> bool {
@@ -253,31 +250,22 @@ pub enum ShardRequest {
     ShareSession(Box<crate::SessionRequest>),
     /// Do one thing to one partition.
     Partition {
-        /// Where the answer goes.
         asker: Asker,
-        /// The partition.
         partition: TopicPartition,
-        /// What to do.
         op: PartitionOp,
     },
     /// Ask the group coordinator of a partition of `__consumer_offsets`.
     Group {
-        /// Where the answer goes.
         asker: Asker,
-        /// The partition.
         partition: TopicPartition,
-        /// What it is asked.
         request: Box<GroupRequest>,
         /// Of the client that asks.
         permissions: Permissions,
     },
     /// Ask the transaction coordinator of a partition of `__transaction_state`.
     Transaction {
-        /// Where the answer goes.
         asker: Asker,
-        /// The partition.
         partition: TopicPartition,
-        /// What it is asked.
         request: Box<TxnRequest>,
     },
     /// Ask the state coordinator of a partition of `__share_group_state`.
@@ -285,7 +273,7 @@ pub enum ShardRequest {
 }
 
 impl ShardRequest {
-    /// Whether it may stand inside a run of batches.
+    /// Whether it belongs to Produce requests. An event loop gathers those, and locks their shard once for all of them.
     #[must_use]
     #[inline]
     pub const fn is_of_produce(&self) -> bool {
@@ -296,13 +284,11 @@ impl ShardRequest {
 /// What a frontend did with a partition without its shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Noted {
-    /// The partition.
     pub partition: TopicPartition,
-    /// What was done.
     pub what: NotedTraffic,
 }
 
-/// See [`Noted`].
+/// Traffic of a partition that only a frontend sees, for the counters of its shard.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NotedTraffic {
     /// A batch was refused.
@@ -314,15 +300,12 @@ pub enum NotedTraffic {
 /// One partition of a Produce request.
 #[derive(Debug)]
 pub struct ProducePart {
-    /// Where the answer goes.
     pub ticket: Ticket,
     /// What the answer waits for.
     pub acks: Acks,
-    /// The partition.
     pub partition: TopicPartition,
     /// The batch, checked.
     pub batch: Bytes,
-    /// Its header.
     pub header: BatchHeader,
     /// Whether the broker's clock sets the timestamp (`message.timestamp.type=LogAppendTime`).
     pub append_time: bool,
@@ -416,7 +399,6 @@ pub struct RetentionPreview {
 pub enum PartitionAnswer {
     /// ListOffsets found this; offset and timestamp -1 for nothing.
     Offset {
-        /// The record's offset.
         offset: Offset,
         /// Its timestamp in ms, or -1.
         timestamp_ms: i64,
@@ -457,7 +439,6 @@ pub enum PartitionAnswer {
     Registry(Box<RegistryAnswer>),
     /// The answer to `FrontendOutput::Schemas`.
     Schemas(Box<[crate::SchemaVerdict]>),
-    /// Refused.
     Failed(ErrorCode),
 }
 
@@ -536,7 +517,6 @@ impl From<GroupResponse> for PartitionAnswer {
 /// The volume that the data directory is on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct VolumeBytes {
-    /// Its size.
     pub total: u64,
     /// What is left for this process.
     pub usable: u64,
@@ -547,28 +527,23 @@ pub struct VolumeBytes {
 pub enum ShardReply {
     /// Batches of Produce requests are decided.
     Produced {
-        /// Whose they are.
         run: ProduceRun,
         /// What came of the first one; the others follow it in the log, or failed as well.
         result: Result<Produced, ErrorCode>,
     },
     /// A batch of a Produce request without an answer is not in the log.
     Unanswered {
-        /// Whose it was.
         ticket: Ticket,
-        /// Why.
         error: ErrorCode,
     },
     /// All partitions of a [`FetchParts`] are read.
     Fetched {
-        /// Whom it belongs to.
         ticket: Ticket,
         /// One per part, in no particular order.
         parts: Vec<FetchedPart>,
     },
     /// A round of a follower's session is read.
     Fed {
-        /// Whom it belongs to.
         ticket: Ticket,
         /// The partitions with news.
         parts: Vec<(TopicPartition, FetchedPart)>,
@@ -577,29 +552,22 @@ pub enum ShardReply {
     FetchReady(Ticket),
     /// For a member of a share group.
     Share {
-        /// Whom it belongs to.
         ticket: Ticket,
-        /// What it says.
         reply: Box<crate::ShareReply>,
     },
     /// From the share sessions of the node.
     ShareSession {
-        /// Whom it belongs to.
         ticket: Ticket,
-        /// What it says.
         reply: Box<crate::SessionReply>,
     },
     /// What one partition was asked for is done: a [`PartitionOp`] or a [`GroupRequest`].
     Partition {
-        /// Whom it belongs to.
         ticket: Ticket,
-        /// What came of it.
         answer: PartitionAnswer,
     },
 }
 
 impl ShardReply {
-    /// Whom the reply belongs to.
     #[must_use]
     #[inline]
     pub const fn ticket(&self) -> Ticket {
@@ -649,7 +617,6 @@ impl ShardReply {
 pub struct ProduceRun {
     /// The first request, and which part of each it is.
     pub ticket: Ticket,
-    /// Number of requests.
     pub requests: u32,
     /// Records of each batch.
     pub records: i64,

@@ -77,7 +77,6 @@ impl Replica {
         }
     }
 
-    /// The epoch in which this replica leads.
     #[must_use]
     pub const fn leader_epoch(&self) -> LeaderEpoch {
         self.leader_epoch
@@ -302,6 +301,7 @@ impl Replica {
 
     /// The followers that are in the ISR, or may be by now.
     fn electable(&self) -> impl Iterator<Item = &Follower> {
+        // The controller may commit a proposal at any moment, so both the old and the proposed members count.
         self.followers.iter().filter(|Follower { member, .. }| {
             self.proposal
                 .as_ref()
@@ -315,8 +315,11 @@ impl Replica {
         })
     }
 
-    /// A follower without a position holds the high watermark back: it may lack what an earlier epoch wrote.
+    /// Raises the high watermark to what is durable on the leader and on every follower that it waits for.
+    /// A follower without a position holds it back, as it may lack what an earlier epoch wrote.
     fn raise_high_watermark(&mut self) -> bool {
+        // Without waiting for a follower that keeps pace, the high watermark would always be a step ahead of it, and it
+        // could never join.
         let joining = self.followers.iter().filter(|it| it.is_joining);
         let awaited = self.electable().chain(joining);
         let on_all = awaited

@@ -228,7 +228,7 @@ impl LogStore {
             0,
             "recovery has written the whole log"
         );
-        // Each start begins an empty journal.
+        // Each start begins an empty journal, which has to be told of the log again before its first append.
         log.note_open_trimmed();
         self.logs.insert(log)
     }
@@ -248,7 +248,7 @@ impl LogStore {
         slot
     }
 
-    /// The log in `slot`.
+    /// `None` if the slot's log was deleted.
     #[must_use]
     pub fn log(&self, slot: LogSlot) -> Option<&PartitionLog> {
         self.logs.get(slot)
@@ -300,7 +300,8 @@ impl LogStore {
     }
 
     /// Appends one checked batch at the end of the log: copies it once, and writes offset, epoch and
-    /// append time into the copy.
+    /// append time into the copy. The batch has its offsets now, but nobody may read or acknowledge it before
+    /// [`LogStore::committed`].
     ///
     /// # Panics
     /// The slot has no log, or the bytes are no batch.
@@ -331,7 +332,7 @@ impl LogStore {
         }
         log.invariants();
         let log_id = log.log_id;
-        let copy = self.copy_in((slot, log_id), placement, append.batch, past_journal);
+        let copy = self.copy_in(slot, log_id, placement, append.batch, past_journal);
         let mut batch = BatchMut::new(copy).expect("the caller has checked the batch");
         batch.assign(base_offset, append.leader_epoch);
         if let Some(time) = append_time_ms {
@@ -344,11 +345,13 @@ impl LogStore {
     #[inline]
     fn copy_in(
         &mut self,
-        log: (LogSlot, LogId),
+        slot: LogSlot,
+        log_id: LogId,
         placement: Placement,
         batch: &[u8],
         past_journal: bool,
     ) -> &mut [u8] {
+        let log = (slot, log_id);
         self.space.promise(batch.len() as u64);
         if past_journal {
             self.append_past_journal(log, placement, batch)
@@ -493,6 +496,7 @@ impl LogStore {
         let leased = lease.keep(frame.bytes.clone());
         for entry in &frame.entries {
             let bytes = leased.slice(entry.range.clone());
+            // While the frame was written, its log may have been deleted or truncated.
             let Some(log) = self.same_log(entry.slot, entry.log_id) else {
                 continue;
             };
@@ -510,6 +514,7 @@ impl LogStore {
                 Some(_) | None => kept.push((entry.slot, entry.log_id, last_offset)),
             }
         }
+        // Keeps each log's last offset. The frame stays in memory until every log has written that to its segment.
         kept.sort_unstable_by_key(|(slot, _, last)| (*slot, std::cmp::Reverse(*last)));
         kept.dedup_by_key(|(slot, ..)| *slot);
         let touched: Vec<LogSlot> = kept.iter().map(|(slot, ..)| *slot).collect();

@@ -2,6 +2,12 @@
 //!
 //! Everything that one turn has to say to a connection leaves with one write at the end of the turn;
 //! writability is asked for only when the socket takes no more.
+//!
+//! Invariants:
+//! - The loop never sleeps on work: requests that wait for a shard, a shard whose turn has not ended, or replies
+//!   that wait for their write make the next turn begin at once.
+//! - The frontend is never stepped from within its own step. What an output leads to waits in `inputs`.
+//! - A request is handled with metadata that is at least as new as any that its client can have been told.
 
 mod accept;
 mod connection;
@@ -56,7 +62,7 @@ const SCRATCH_BYTES: usize = 2 * READ_BYTES;
 /// The same trouble of connections is logged once in this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How a loop is set up.
+/// The loop's place among the others, and the limits of its connections.
 #[derive(Debug)]
 pub(crate) struct LoopConfig {
     pub(crate) index: usize,
@@ -82,11 +88,15 @@ pub(crate) struct EventLoop {
     /// Which of the published views the frontend has.
     view: u64,
     connections: Vec<Option<Connection>>,
+    /// Empty places in `connections`.
     free: Vec<u32>,
     tunnels: Tunnels,
     handshakes: Handshakes,
+    /// Counts connections, so that a late reply never reaches the next one in the same place.
     generation: u32,
+    /// The loop that gets the next accepted connection.
     next_loop: usize,
+    /// Where sockets are read to. Small requests are slices of it until their shard has copied them.
     scratch: BytesMut,
     /// Connections with output of this turn.
     dirty: Vec<u32>,
@@ -104,20 +114,21 @@ pub(crate) struct EventLoop {
     outputs: Vec<FrontendOutput>,
     replies: Vec<ShardReply>,
     counters: Arc<LoopCounters>,
+    /// When to look for idle connections.
     next_sweep: Mono,
     /// When to accept once more, after a failure.
     accept_again: Option<Mono>,
     /// When the turn before this one ended.
     last_turn: Mono,
-    /// When it began.
+    /// When the turn before this one began.
     last_begin: Mono,
     repeats: RepeatLimit<String>,
+    /// The server stops: no request is read, and those in flight are still answered.
     draining: bool,
     stopped: bool,
 }
 
 impl EventLoop {
-    /// A loop and the handle by which others reach it.
     pub(crate) fn new(
         config: LoopConfig,
         poll: Poll,
@@ -207,6 +218,7 @@ impl EventLoop {
     }
 
     fn turn(&mut self, now: Now, events: &Events) {
+        // Messages come first: a reply frees room on its connection, which may then be read in this turn.
         self.take_messages(now);
         for event in events {
             match event.token() {
@@ -224,16 +236,21 @@ impl EventLoop {
         self.read_the_unread(now);
         self.timers(now);
         while self.end_turn(now) {
-            // The journal has what the turn appended: its answers are there already.
+            // This thread has committed what the turn appended, so the replies are in its inbox by now.
             let now = self.hub.clock.now();
             self.take_messages(now);
         }
         if !self.handshakes.is_empty() {
+            // Last, because a handshake takes much CPU, and no reply should wait for it.
             self.serve_handshakes(now);
             self.flush_dirty(now);
         }
         self.last_turn = self.hub.clock.mono();
         self.last_begin = now.mono;
+        assert!(
+            self.inputs.is_empty() && self.outputs.is_empty() && self.replies.is_empty(),
+            "a step has left work behind"
+        );
     }
 
     fn take_messages(&mut self, now: Now) {
@@ -245,9 +262,18 @@ impl EventLoop {
         self.messages = messages;
     }
 
-    /// How long there is nothing to do.
+    /// Whether the end of the last turn has made work for another, as closing a connection does.
+    fn has_work(&self) -> bool {
+        !self.unread.is_empty()
+            || !self.dirty.is_empty()
+            || self.touched.contains(&true)
+            || self.asks.iter().any(|asks| !asks.is_empty())
+    }
+
+    /// How long the loop may sleep; `None` for no limit.
     fn timeout(&mut self) -> Option<Duration> {
-        if !self.unread.is_empty() || !self.handle.may_sleep() {
+        // `may_sleep` comes before the deadlines are read: a thread that moves one afterwards wakes the loop.
+        if self.has_work() || !self.handle.may_sleep() {
             return Some(Duration::ZERO);
         }
         let shards = self.hub.deadline(self.config.index, self.config.loop_count);
@@ -397,12 +423,14 @@ impl EventLoop {
                     self.log_close(self.client(id), reason.to_string());
                 }
                 if let Some(connection) = self.connection(id) {
+                    // It closes once the replies before this output have left.
                     connection.closing = true;
                     self.dirty.push(id.index);
                 }
             }
             FrontendOutput::Resume(id) => self.unread.push_back(id),
             FrontendOutput::Shard(shard, request) if request.is_of_produce() => {
+                // Batches are gathered, so that their shard is locked once for all of them.
                 if let Some(asks) = self.asks.get_mut(usize::from(shard.0)) {
                     asks.push(request);
                 }

@@ -5,7 +5,14 @@
 //! `docs/internals/decisions.md` says why requests are not handed to an owning thread.
 //! Locks nest in one order only: the journal's, the controller's, then one shard's. Only a single server has its
 //! controller here; in a cluster the control thread owns it.
+//!
+//! Invariants:
+//! - A thread that steps a shard takes none of these locks (`hub/lock_order.rs`).
+//! - A shard's [`Wishes`] are written under its lock, so they are never older than its last step.
+//! - The metadata of a published view is never older than that of the view before.
+//! - Loops, links and disk pool are set once, at the start.
 
+mod lock_order;
 mod quorum;
 mod shards;
 mod wishes;
@@ -38,6 +45,7 @@ use crate::links::LinkThreads;
 use crate::logins::LoginHandle;
 use crate::remote::RemoteHandle;
 use crate::seat::Services;
+pub(crate) use lock_order::assert_no_shard_is_held;
 
 /// What other threads hand to an event loop.
 #[derive(Debug)]
@@ -85,7 +93,6 @@ pub(crate) struct Hub {
     pub(crate) clock: Clock,
     pub(crate) journal: JournalHandle,
     shards: Vec<Mutex<Shard>>,
-    /// What each shard wants.
     wishes: Vec<Wishes>,
     pub(crate) memory: Arc<Memory>,
     pub(crate) sessions: Arc<FetchSessions>,
@@ -114,10 +121,11 @@ pub(crate) struct Hub {
     links: OnceLock<LinkThreads>,
     pool: OnceLock<DiskPool>,
     view: Mutex<Option<Arc<ClusterView>>>,
-    /// How many views there were.
+    /// How many views there were. A loop compares this before each read, which is cheaper than the lock of `view`.
     views: AtomicU64,
     /// The largest request in bytes that any of them allowed.
     largest_request: AtomicU64,
+    /// The controller has accepted this process, so clients may come.
     registered: AtomicBool,
     /// What to tell the operator, once this node was removed from its cluster and stays up.
     pub(crate) removal: OnceLock<String>,
@@ -200,7 +208,7 @@ impl Hub {
     }
 
     pub(crate) fn set_pool(&self, pool: DiskPool) {
-        drop(self.pool.set(pool));
+        assert!(self.pool.set(pool).is_ok(), "a second disk pool");
     }
 
     /// See [`DiskPool::release_reserved_space`].
@@ -209,7 +217,7 @@ impl Hub {
     }
 
     pub(crate) fn set_loops(&self, loops: Vec<Arc<LoopHandle>>) {
-        drop(self.loops.set(loops.clone()));
+        assert!(self.loops.set(loops.clone()).is_ok(), "loops start twice");
         let shards = self.shards.len();
         self.memory.set_host(Box::new(MemoryHost { loops, shards }));
     }
@@ -227,7 +235,7 @@ impl Hub {
     }
 
     pub(crate) fn set_links(&self, links: LinkThreads) {
-        drop(self.links.set(links));
+        assert!(self.links.set(links).is_ok(), "links start twice");
     }
 
     /// The threads that talk to other nodes, if there are any.
@@ -245,6 +253,7 @@ impl Hub {
     }
 
     pub(crate) fn shard(&self, index: usize) -> Option<MutexGuard<'_, Shard>> {
+        assert_no_shard_is_held("a shard");
         self.shards.get(index).map(lock)
     }
 
@@ -336,7 +345,12 @@ impl Hub {
         let most = view.broker.network.socket_request_max_bytes as u64;
         self.largest_request.fetch_max(most, Ordering::Relaxed);
         self.tls.on_view(view);
-        *lock(&self.view) = Some(Arc::clone(view));
+        let older = lock(&self.view).replace(Arc::clone(view));
+        assert!(
+            older.is_none_or(|it| it.image.offset() <= view.image.offset()),
+            "the metadata goes back"
+        );
+        // After the view: a loop that sees the new count must find the new view.
         self.views.fetch_add(1, Ordering::Release);
         self.services.all().for_each(Service::on_view);
         self.to_remote(|| RemoteInput::View(Arc::clone(view)));

@@ -2,8 +2,17 @@
 //! tells them, and starts over. The commit interval is the disk's own latency. On a slow disk the thread hands small
 //! commits to writers, and begins the next one when [`Underway`] says so.
 //!
+//! A record is durable once the write of its commit has returned, and those of all earlier commits: see
+//! [`Journal::written`]. No shard hears of a frame as committed before that.
+//!
 //! While the thread waits, an event loop may take its place: for a few records, waking the thread and
 //! being woken by it would take as long as the write. While commits [linger](chronik_storage::journal::Linger), the fetcher takes its place.
+//!
+//! Invariants:
+//! - Only the thread that has locked the [`Journal`] commits, and it holds no shard's lock when it begins.
+//! - Another thread commits only while no write is under way, and never waits for room in the ring.
+//! - Shards hear of commits in the order in which these were placed, whichever write returns first.
+//! - After a failed write nothing is written or reported as durable: the disk may have dropped anything.
 
 mod handle;
 
@@ -47,7 +56,7 @@ const QUICK_COMMIT: Duration = Duration::from_micros(500);
 /// After a longer commit the next one does not linger: a fetcher reads nothing while it writes.
 const LONGEST_FETCHER_COMMIT: Duration = Duration::from_millis(3);
 
-/// The journal thread's own state.
+/// The ring, its files and the commits under way. Whoever commits has locked it.
 #[derive(Debug)]
 pub(crate) struct Journal {
     hub: Arc<Hub>,
@@ -66,12 +75,15 @@ pub(crate) struct Journal {
     next: Waiting,
     /// Empty, with memory that is used again: what shards answer to a commit.
     replies: Vec<ShardReply>,
+    /// The directory machine was asked for a checkpoint that frees ring files, and has not answered.
     trimming: bool,
-    /// Something waits for its turn behind the commits under way, or for room in the ring.
+    /// Frames wait until [`Underway`] lets the next commit begin.
     is_held: bool,
+    /// The last commit has left frames in `next`, which could not be placed.
     is_short_of_room: bool,
+    /// Free space is below the reserve, so the shards refuse produce requests.
     disk_full: bool,
-    /// No fetcher is relied on any more.
+    /// The server stops, and the fetcher may have ended: no commit is left to it.
     is_stopping: bool,
     /// Another thread commits. It must not wait for a trim, which only the journal's own thread is sure to get.
     is_lent: bool,
@@ -89,7 +101,7 @@ impl Journal {
         spare: Spare,
     ) -> Self {
         let handle = hub.journal.clone();
-        // The first commit looks.
+        // So that the first commit checks the free space: the disk may be full from the start.
         let grown = &handle.shared.grown_bytes;
         grown.store(FREE_SPACE_EVERY_BYTES, Ordering::Relaxed);
         Self {
@@ -116,7 +128,8 @@ impl Journal {
         }
     }
 
-    /// Commits until it is told to stop, or a write fails. Returns where the next life begins to write, unless one did.
+    /// Commits until it is told to stop, or a write fails. Returns where the next start begins to write, or `None`
+    /// after a failure.
     pub(crate) fn run(self) -> Option<JournalStart> {
         let handle = self.handle.clone();
         let place = &handle.shared.journal;
@@ -128,19 +141,19 @@ impl Journal {
             let mut wanted = handle.wait(rest);
             beat.work();
             let mut place = lock(place);
-            let Some(mut journal) = place.take() else {
-                continue;
-            };
+            let mut journal = place.take().expect("only this thread takes the journal");
             journal.turn(&mut wanted);
             rest = journal.rest();
             let is_done = journal.next.is_empty() && !rest.is_writing && !handle.has_work();
             if journal.failed || (wanted.stop && is_done) {
+                // The place stays empty, so no other thread commits behind the end that is returned.
                 return (!journal.failed).then(|| journal.ring.successor());
             }
             *place = Some(journal);
         }
     }
 
+    /// What the thread waits for until its next turn.
     fn rest(&self) -> Rest {
         let is_writing = !self.underway.is_empty();
         let wait = |from: Mono| from.since(self.hub.clock.mono());
@@ -158,7 +171,9 @@ impl Journal {
     }
 
     fn turn(&mut self, wanted: &mut Wanted) {
+        assert!(!self.is_lent, "another thread has not finished its commit");
         self.is_stopping = wanted.stop;
+        // Finished writes and trims come first, as both make room for the next commit.
         for (number, result) in wanted.written.drain(..) {
             match result {
                 _ if self.failed => {}
@@ -170,6 +185,7 @@ impl Journal {
             self.ring.trim(start);
             self.trimming = false;
         }
+        // While a commit lingers, the fetcher makes it.
         let lingers = !self.is_stopping && self.handle.linger().is_on();
         if !self.failed && (lingers || self.commit()) {
             self.look_at_free_space();
@@ -178,7 +194,7 @@ impl Journal {
     }
 
     /// A commit in which nothing has to be waited for but the disk. Whatever else is due is left to the
-    /// journal's own thread.
+    /// journal's own thread. Returns `false` if nothing was tried.
     fn commit_for_a_loop(&mut self) -> bool {
         if self.needs_own_thread() || !self.underway.is_empty() {
             return false;
@@ -203,7 +219,7 @@ impl Journal {
             || self.underway.is_slow()
     }
 
-    /// Whether it went well; otherwise it was the last one.
+    /// Commits what waits. Returns `false` if a write has failed, which ends the journal.
     fn commit(&mut self) -> bool {
         if let Err(error) = self.write_all() {
             self.fail(&error);
@@ -214,17 +230,19 @@ impl Journal {
     /// Writes everything that waits: as one commit, or as several where the ring has no room for it
     /// at once. What may not begin yet goes on waiting.
     fn write_all(&mut self) -> Result<(), DiskError> {
+        assert!(!self.failed, "the journal is written after a failure");
         let shards = self.hub.shard_numbers();
-        self.is_short_of_room = false;
-        self.is_held = !self.may_begin();
-        if self.is_held {
+        (self.is_held, self.is_short_of_room) = (false, false);
+        if !self.may_begin() {
+            // With frames waiting, the thread sleeps until they may begin. Without, the next mark has to wake it.
             let wants = |shard| self.hub.wants_commit(usize::from(shard));
             self.is_held = !self.next.is_empty() || shards.into_iter().any(wants);
             return Ok(());
         }
         let mut waiting = std::mem::take(&mut self.next);
         for shard in shards {
-            // Frames that were taken at the end of the last commit may have waited, or are going to.
+            // A shard in `next` was sealed a moment ago, and is not locked again. On a slow disk that may be long ago,
+            // and what it has appended since would wait for a whole write.
             if !waiting.has(shard) || self.underway.is_slow() {
                 waiting.add(shard, self.hub.seal(usize::from(shard)));
             }
@@ -235,6 +253,7 @@ impl Journal {
         while !waiting.is_empty() {
             self.counters.queued(waiting.batches());
             let Some(commit) = self.place(&mut waiting)? else {
+                // A write in this loop may have put newer frames into `next`. Each shard's frames stay in their order.
                 waiting.append(std::mem::take(&mut self.next));
                 (self.next, self.is_short_of_room) = (waiting, true);
                 return Ok(());
@@ -243,6 +262,7 @@ impl Journal {
             self.write(commit)?;
         }
         if !self.next.is_empty() {
+            // These frames have left their shards, so nobody else asks for their commit.
             self.handle.mark();
         }
         Ok(())
@@ -274,7 +294,7 @@ impl Journal {
         }
     }
 
-    /// Writes a commit, or has it written.
+    /// Writes a commit. On a slow disk a small one goes to a writer thread, so that the next can begin beside it.
     fn write(&mut self, commit: Commit) -> Result<(), DiskError> {
         let bytes = usize::try_from(commit.bytes()).unwrap_or(usize::MAX);
         (self.leases).push_back(self.hub.memory.take(Kind::Journal, bytes));
@@ -304,7 +324,7 @@ impl Journal {
         Ok(())
     }
 
-    /// The writes of a commit have returned.
+    /// The writes of a commit have returned. Tells the shards of every commit that is durable by that.
     fn written(&mut self, number: u64) {
         let (now, known) = (self.hub.clock.now(), self.underway.speed());
         let (commit, took) = self.underway.written(now.mono, number);
@@ -312,7 +332,7 @@ impl Journal {
         self.handle.shared.quick.store(is_quick, Ordering::Relaxed);
         let bytes = commit.bytes();
         self.counters.committed(commit.batches(), bytes, took);
-        // Segments are going to take as much.
+        // The ring's files have a fixed size. It is the later write to the segments that takes this much space.
         let grown = &self.handle.shared.grown_bytes;
         grown.fetch_add(bytes, Ordering::Relaxed);
         pacing::committed(bytes, took);
@@ -320,13 +340,16 @@ impl Journal {
         if speed != known {
             self.tell_all(|| ShardInput::DiskSpeed(speed));
         }
+        // Recovery stops at the first missing frame, so a commit counts only when all before it are written too.
         while let Some(commit) = self.underway.take_durable() {
-            drop(self.leases.pop_front());
+            let lease = self.leases.pop_front();
+            drop(lease.expect("each commit under way has a lease"));
             let is_light = bytes <= SMALL_COMMIT_BYTES && took <= LONGEST_FETCHER_COMMIT;
             let lingers = is_light && self.start_linger(now.mono);
             self.tell_shards(now, commit, lingers);
         }
         if self.underway.is_empty() {
+            assert!(self.leases.is_empty(), "a lease outlives its commit");
             self.counters.queued(0);
         }
     }
@@ -344,13 +367,14 @@ impl Journal {
             return Ok(None);
         }
         loop {
-            // To wait for room on a full disk is not to stand still.
+            // On a full disk this wait may be long. The freeze detector must not take it for a deadlock.
             self.handle.shared.beat.progress();
             let placed = waiting.place(&mut self.ring);
             let placed = placed.map_err(|error| misfit(&error))?;
             if placed.is_some() || !self.underway.is_empty() || self.is_lent {
                 return Ok(placed);
             }
+            // The ring is full, and only a checkpoint frees files.
             self.ask_for_trim();
             match self.handle.wait_for_trim()? {
                 Waited::Trimmed(start) => {
@@ -362,7 +386,8 @@ impl Journal {
         }
     }
 
-    /// Tells shards what is durable, and takes what they have next unless that `lingers`.
+    /// Tells shards what is durable, and takes their next frames under the same lock. If the next commit `lingers`, the
+    /// frames stay open, so that more batches join them.
     fn tell_shards(&mut self, now: Now, commit: Commit, lingers: bool) {
         for (owner, frame) in commit.complete(&mut self.ring) {
             let replies = &mut self.replies;
@@ -441,6 +466,7 @@ impl Journal {
         Some((free, free.saturating_sub(self.hub.memory.unwritten())))
     }
 
+    /// Ends the journal. A write is never repeated: after an error nobody knows what the disk has kept.
     fn fail(&mut self, error: &DiskError) {
         self.failed = true;
         self.counters.failed();
@@ -449,7 +475,7 @@ impl Journal {
     }
 }
 
-/// Room is asked for before frames are placed, so this is a frame that no file holds.
+/// The error for a frame that is larger than a file of the ring. A ring that is only full is no error.
 fn misfit(error: &RingError) -> DiskError {
     DiskError::new("journal", DiskErrorKind::Failed, error.to_string())
 }

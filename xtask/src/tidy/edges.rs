@@ -11,9 +11,40 @@ const ARROW: &str = "->";
 const TEST_ARROW: &str = "~>";
 
 /// What stands beside the broker. A feature's other crates have its name before a `-`.
-const FEATURES: [&str; 8] = [
-    "backup", "cli", "console", "mirror", "registry", "rest", "schema", "search",
+const FEATURES: [&str; 10] = [
+    "admin", "backup", "cli", "console", "mirror", "registry", "rest", "schema", "search", "table",
 ];
+
+/// The top folders of the product. Each imports only from itself and from those behind it.
+const FOLDERS: [&str; 7] = [
+    "server", "commands", "features", "shell", "client", "system", "core",
+];
+
+/// The place in [`FOLDERS`] of the folder that has this path; `None` for tools and tests.
+pub(super) fn rank(path: &str) -> Option<usize> {
+    let top = path.split('/').next()?;
+    FOLDERS.iter().position(|it| *it == top)
+}
+
+/// Imports between the top folders go one way.
+pub(super) fn folders(workspace: &Workspace) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for package in &workspace.packages {
+        let is_imported = |name: &str| package.dependencies.iter().any(|it| it.name == name);
+        for other in workspace.packages.iter().filter(|it| is_imported(&it.name)) {
+            let ranks = rank(&package.folder).zip(rank(&other.folder));
+            if ranks.is_some_and(|(from, to)| to < from) {
+                problems.push(format!(
+                    "{}/Cargo.toml: it imports {}, against the order {}",
+                    package.folder,
+                    other.folder,
+                    FOLDERS.join(", ")
+                ));
+            }
+        }
+    }
+    problems
+}
 
 /// Every import between our crates is drawn.
 pub(super) fn imports(workspace: &Workspace) -> Vec<Problem> {
@@ -101,7 +132,29 @@ fn short_name(package: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::super::workspace::{Dependency, Kind, Package, Workspace};
-    use super::{DRAWING, broker_alone, imports};
+    use super::{DRAWING, broker_alone, folders, imports};
+
+    #[test]
+    fn no_folder_imports_one_before_it() {
+        for (from, to, expected) in [
+            ("shell/a", "core/b", 0),
+            ("shell/a", "shell/b", 0),
+            ("client/a", "shell/b", 1),
+            ("features/a", "commands/b", 1),
+            ("core/a", "tools/b", 0),
+        ] {
+            let package = |folder: &str, dependencies| Package {
+                name: folder.to_owned(),
+                folder: folder.to_owned(),
+                dependencies,
+                ..Package::default()
+            };
+            let (name, kind) = (to.to_owned(), Kind::Normal);
+            let importer = package(from, vec![Dependency { name, kind }]);
+            let workspace = Workspace::of_packages(vec![importer, package(to, Vec::new())]);
+            assert_eq!(folders(&workspace).len(), expected, "{from} -> {to}");
+        }
+    }
 
     #[test]
     fn only_drawn_edges_are_allowed() {

@@ -4,6 +4,7 @@
 //! test of this crate, so the gate holds them too.
 
 mod edges;
+mod guide;
 mod links;
 mod modules;
 mod mutants;
@@ -26,7 +27,10 @@ type Rule = fn(&Workspace) -> Vec<Problem>;
 
 const RULES: &[Rule] = &[
     edges::imports,
+    edges::folders,
     edges::broker_alone,
+    guide::functions,
+    guide::comments,
     purity::dependencies,
     purity::lints,
     purity::paths,

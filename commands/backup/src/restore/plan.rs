@@ -45,7 +45,9 @@ pub(super) struct Planned<'a> {
 impl<'a> Plan<'a> {
     pub(super) fn checked(
         options: &'a RestoreOptions,
-        (backup, snapshot, elsewhere): (&Backup, &'a Snapshot, &Elsewhere<'_>),
+        backup: &Backup,
+        snapshot: &'a Snapshot,
+        elsewhere: &Elsewhere<'_>,
         cluster: &mut Cluster,
     ) -> Result<Self, CommandError> {
         let selected = select(options, snapshot, elsewhere)?;

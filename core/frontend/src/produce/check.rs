@@ -54,7 +54,8 @@ impl<'a> TopicChecks<'a> {
     /// The batch as it may be appended, with where the answer goes and what it waits for.
     pub(super) fn check(
         &self,
-        (ticket, acks): (Ticket, Acks),
+        ticket: Ticket,
+        acks: Acks,
         partition: ProducePartition,
         scratch: &mut Decompressor,
     ) -> Result<ProducePart, PartResult> {

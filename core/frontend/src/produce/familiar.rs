@@ -51,7 +51,7 @@ impl Frontend {
             records: Some(records),
         };
         let checks = TopicChecks::new(view, &familiar.topic, now, &familiar.terms);
-        let checked = checks.check((ticket, arrival.waits_for()), partition, scratch);
+        let checked = checks.check(ticket, arrival.waits_for(), partition, scratch);
         let part = Part {
             topic: TopicLabel::Known(Arc::clone(&familiar.topic)),
             topic_number: 0,

@@ -41,7 +41,8 @@ impl Schemas {
     #[inline(never)]
     pub(super) fn pass(
         &mut self,
-        (view, topic): (&ClusterView, &TopicImage),
+        view: &ClusterView,
+        topic: &TopicImage,
         mut part: ProducePart,
         arrival: &mut Arrival,
         scratch: &mut Decompressor,

@@ -1,4 +1,7 @@
-//! Produce: decide, append, park the reply.
+//! Produce at the partition's leader: checks the batch against the log, appends it, and parks the reply.
+//!
+//! An append only copies the batch into memory. Its reply is released when the records are durable: on this node for
+//! `acks=1`, and on every replica in sync for `acks=all`.
 
 use chronik_messages::setbacks::{Setback, Setbacks, Stream, TopicKey};
 use chronik_messages::{
@@ -27,7 +30,8 @@ struct Appended {
 }
 
 impl Replicas {
-    /// Requests have come whose records no parked reply may wait for.
+    /// Begins a new list of requests. Only replies of the same list are merged into one: an older one would otherwise
+    /// wait for newer records, which may miss its commit.
     pub(crate) const fn begin_requests(&mut self) {
         self.asked += 1;
     }
@@ -36,6 +40,7 @@ impl Replicas {
         &mut self.setbacks
     }
 
+    /// Appends a client's batch. [`Shard::step`](crate::Shard::step) calls this for each Produce that it is given.
     #[inline]
     pub(crate) fn produce(&mut self, now: Now, part: &ProducePart, out: &mut ShardOutputs) {
         let appended = match self.append(now, part) {
@@ -102,7 +107,7 @@ impl Replicas {
             self.setbacks.note(setback);
         }
         if part.acks == Acks::None {
-            // The frontend counts what it answers.
+            // The frontend counts a refusal when it writes the response, and this batch has none.
             let (partition, what) = (part.partition, NotedTraffic::Refused);
             self.count(&[Noted { partition, what }]);
             let ticket = part.ticket;
@@ -143,7 +148,7 @@ impl Replicas {
                 .check(&sequenced)
                 .map_err(|error| self.refusal(slot, &sequenced, error))?;
             if let SequenceCheck::Duplicate(known) = check {
-                // The broker's clock stamped it then.
+                // A retry gets the offsets and the time of its first try. It is parked like that one, which may not be durable yet.
                 let append_time_ms = part.append_time.then_some(known.timestamp_ms);
                 return Ok(Appended {
                     slot,
@@ -152,6 +157,7 @@ impl Replicas {
                     append_time_ms: append_time_ms.unwrap_or(-1),
                 });
             }
+            // Duplicates come before every refusal of a sequence: a batch that is stored must not be reported as refused.
             if self.refuses_new_producers && log.producers.epoch(sequenced.producer_id).is_none() {
                 return Err(ErrorCode::ThrottlingQuotaExceeded);
             }
@@ -264,7 +270,7 @@ impl Replicas {
             };
             hasty = partition.parked.iter().any(is_original);
         }
-        // Without followers both are the same, and answers keep the order of their records in one queue.
+        // Without followers the high watermark is the stable end. One queue then keeps all replies in the order of their records.
         let (queue, safe_end) = if acks == Acks::Leader && partition.replica.has_followers() {
             (&mut partition.parked_for_leader, stable_end)
         } else {

@@ -20,7 +20,7 @@ impl LogStore {
     /// The batch begins below the log end, or the slot has no log.
     pub fn append_copy(&mut self, slot: LogSlot, header: &BatchHeader, batch: &[u8]) {
         let (log_id, placement, past_journal) = self.place_copy(slot, header, batch);
-        self.copy_in((slot, log_id), placement, batch, past_journal);
+        self.copy_in(slot, log_id, placement, batch, past_journal);
     }
 
     /// The same for a batch within a leader's `answer`. A large one that goes past the journal stays in that memory, and
@@ -39,7 +39,7 @@ impl LogStore {
             self.space.promise(bytes);
             self.push_run((slot, log_id), placement, answer.slice_ref(batch));
         } else {
-            self.copy_in((slot, log_id), placement, batch, past_journal);
+            self.copy_in(slot, log_id, placement, batch, past_journal);
         }
     }
 

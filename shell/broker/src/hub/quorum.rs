@@ -2,7 +2,7 @@
 
 use chronik_node::{Message, Quorum, QuorumInput};
 
-use super::{Hub, lock, try_lock};
+use super::{Hub, assert_no_shard_is_held, lock, try_lock};
 use crate::links::LinksMessage;
 
 impl Hub {
@@ -30,6 +30,7 @@ impl Hub {
     /// Steps the controller while something waits for it. Its lock is held until everything that it wants is done, so
     /// that entries reach the metadata log, and views the shards, in the order of the steps.
     fn serve_quorum(&self) {
+        assert_no_shard_is_held("the controller");
         while !lock(&self.for_quorum).is_empty() {
             // Whoever has it looks again once it has let go.
             let Some(mut place) = try_lock(&self.quorum) else {

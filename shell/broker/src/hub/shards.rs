@@ -7,6 +7,7 @@ use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
 
 use super::Hub;
+use super::lock_order::Stepping;
 
 /// A disk operation that needs no queue.
 #[derive(Debug)]
@@ -53,7 +54,7 @@ impl Hub {
             let mut follow = Vec::new();
             for operation in immediate {
                 if let Some(done) = self.execute_now(index, operation) {
-                    // The disk took its time.
+                    // The write may have taken long, so the clock is read again.
                     let (now, input) = (self.clock.now(), ShardInput::Disk(done));
                     follow.extend(self.step_once(now, index, input, replies));
                 }
@@ -110,6 +111,7 @@ impl Hub {
         let Some(mut shard) = self.shard(index) else {
             return Vec::new();
         };
+        let stepping = Stepping::begin();
         // Whoever asks or ends a turn looks at `wants_commit` when the turn ends.
         let is_of_a_turn = matches!(
             input,
@@ -129,7 +131,7 @@ impl Hub {
             let is_for_quorum = |message: &mut Message| matches!(message, Message::Quorum(_));
             self.carry(outputs.messages.extract_if(.., is_for_quorum));
         }
-        drop(shard);
+        drop((stepping, shard));
         self.services.note_step();
         *replies = std::mem::take(&mut outputs.replies);
         if outputs.are_more_than_replies() {

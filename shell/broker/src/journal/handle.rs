@@ -11,8 +11,11 @@ use chronik_runtime::sync::lock;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::journal::{JournalStart, Linger};
 
+use crate::hub::assert_no_shard_is_held;
+
 use super::{FREE_SPACE_EVERY_BYTES, FREE_SPACE_RETRY, Journal};
 
+/// What other threads have asked of the journal thread since its last turn.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
     /// Some shard has something to write.
@@ -29,7 +32,7 @@ pub(super) struct Wanted {
 /// What ends the rest of the journal thread, beside trims and ends of writes.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Rest {
-    /// No commit may begin, so marks do not.
+    /// No commit may begin yet, so a mark does not end the rest.
     pub(super) is_held: bool,
     /// A stop waits for the writes under way.
     pub(super) is_writing: bool,
@@ -47,14 +50,16 @@ pub(super) struct Shared {
     pub(super) wanted: Mutex<Wanted>,
     wake: Condvar,
     pub(super) beat: Beat,
-    /// Mirrors `Wanted::commit`, so that most marks take no lock.
+    /// The journal thread is going to look at all shards, so a further mark need not lock `wanted` or wake it. The thread
+    /// clears this before it looks: a frame that comes later is marked again.
     marked: AtomicBool,
     /// No other lock is taken while this one is held.
     linger: Mutex<Linger>,
     pub(super) used_files: AtomicU64,
     /// Bytes that were written since free space was looked at.
     pub(super) grown_bytes: AtomicU64,
-    /// The last commit was quick: the next one is likely to be the same.
+    /// The last commit was quick. Event loops read this to decide whether they commit themselves, and a stale value
+    /// costs only time.
     pub(super) quick: AtomicBool,
     /// The journal, for whoever commits. It is locked before any shard, and never waited for but by
     /// its own thread.
@@ -62,7 +67,7 @@ pub(super) struct Shared {
 }
 
 impl JournalHandle {
-    /// A shard has something to write.
+    /// Asks for a commit, as a shard has something to write. While a commit lingers, the fetcher makes it unasked.
     pub(crate) fn mark(&self) {
         if !self.linger().is_on() {
             self.wake();
@@ -86,7 +91,7 @@ impl JournalHandle {
         if self.linger().claim(now) {
             self.try_commit();
             self.linger().release();
-            // Marks have woken nobody so far.
+            // Marks were ignored while the commit lingered, and their frames may have missed it.
             self.mark();
         }
     }
@@ -100,6 +105,7 @@ impl JournalHandle {
     }
 
     fn try_commit(&self) -> bool {
+        assert_no_shard_is_held("the journal");
         let mut place = self.shared.journal.try_lock().ok();
         let journal = place.as_mut().and_then(|place| place.as_mut());
         journal.is_some_and(Journal::commit_for_a_loop)
@@ -109,7 +115,7 @@ impl JournalHandle {
     pub(super) fn wait(&self, rest: Rest) -> Wanted {
         let (wanted, wake) = (lock(&self.shared.wanted), &self.shared.wake);
         if rest.is_held {
-            // The turn behind this rest looks at all shards.
+            // A timer or the end of a write ends this wait, and `write_all` then asks every shard. So marks may be dropped.
             self.shared.marked.store(true, Ordering::Release);
         }
         let rests = |it: &mut Wanted| {
@@ -133,8 +139,8 @@ impl JournalHandle {
         }
     }
 
-    /// Waits for a trim, or for as long as nothing else is to be looked at. Where no trim can come any
-    /// more that is a failure.
+    /// Waits for a trim, or until free space is to be checked again. Fails if the server stops or its directory is
+    /// offline, as no trim can come then.
     pub(super) fn wait_for_trim(&self) -> Result<Waited, DiskError> {
         let wanted = lock(&self.shared.wanted);
         let nothing_yet =
@@ -168,7 +174,7 @@ impl JournalHandle {
         self.shared.wake.notify_one();
     }
 
-    /// Segments take so much: that may be all the disk has, whether the journal is written or not.
+    /// Counts bytes that go to segments. They can fill the disk while the journal is idle, so enough of them wake its thread.
     pub(crate) fn segments_grow(&self, bytes: u64) {
         let before = self.shared.grown_bytes.fetch_add(bytes, Ordering::Relaxed);
         if before < FREE_SPACE_EVERY_BYTES && before + bytes >= FREE_SPACE_EVERY_BYTES {

@@ -24,16 +24,44 @@ pub(super) const PERIOD: Duration = Duration::from_millis(250);
 /// for each would write the whole document each time.
 pub(super) const PARTITIONS_AT_ONCE: usize = 2_000;
 
-/// The end and the last leader epoch of the other cluster's cutover point; the offset up to which the tail is set aside, and its bytes so far.
+/// The records of a partition behind the other cluster's cutover point, and how far they are quarantined.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Tail(i64, i32, i64, u64);
+#[serde(from = "StoredTail", into = "StoredTail")]
+pub(super) struct Tail {
+    /// The end of the other cluster's log at its cutover point, and the leader epoch of its last batch.
+    cutover: (i64, i32),
+    /// The records before this offset are quarantined.
+    kept_end: i64,
+    kept_bytes: u64,
+}
+
+/// A [`Tail`] in the mirror's JSON document: its fields as an array.
+type StoredTail = (i64, i32, i64, u64);
+
+impl From<StoredTail> for Tail {
+    fn from((end, last_epoch, kept_end, kept_bytes): StoredTail) -> Self {
+        Self {
+            cutover: (end, last_epoch),
+            kept_end,
+            kept_bytes,
+        }
+    }
+}
+
+impl From<Tail> for StoredTail {
+    fn from(tail: Tail) -> Self {
+        let (end, last_epoch) = tail.cutover;
+        (end, last_epoch, tail.kept_end, tail.kept_bytes)
+    }
+}
 
 impl Tail {
     /// Without a cutover point all records are behind it: the partition was added after the opening.
     pub(super) fn behind(cutover: Option<&CutoverPoint>) -> Self {
-        cutover.map_or(Self(0, -1, 0, 0), |it| {
-            Self(it.end.0, it.last_epoch.0, 0, 0)
-        })
+        Self {
+            cutover: cutover.map_or((0, -1), |it| (it.end.0, it.last_epoch.0)),
+            ..Self::default()
+        }
     }
 }
 
@@ -197,7 +225,7 @@ async fn points(
         if mutant!(ReverseCutsByEpochs) {
             (i64::MAX, i32::MAX)
         } else {
-            (it.0, it.1)
+            it.cutover
         }
     };
     let start = ours.iter().zip(tails.iter().map(cutover));
@@ -255,9 +283,9 @@ async fn keep(
     };
     let mut from = point
         .max(ends.log_start)
-        .max(Offset(tail().unwrap_or_default().2));
+        .max(Offset(tail().unwrap_or_default().kept_end));
     while from < ends.log_end {
-        if tail().unwrap_or_default().3 > mirror.aside_limit() {
+        if tail().unwrap_or_default().kept_bytes > mirror.aside_limit() {
             return Err(Unmet(format!(
                 "{partition} has too much behind its seam, and waits. Allow more with `mirror resume {} --aside-limit {}`",
                 mirror.name,
@@ -281,7 +309,8 @@ async fn keep(
         let note = |state: &mut State| {
             let tail = state.tails.get_mut(topic).and_then(|it| it.get_mut(index));
             let tail = tail.ok_or("the log was cut meanwhile")?;
-            (tail.2, tail.3) = (tail.2.max(reached.0), tail.3 + bytes.len() as u64);
+            tail.kept_end = tail.kept_end.max(reached.0);
+            tail.kept_bytes += bytes.len() as u64;
             Ok(Vec::new())
         };
         mirror.change(note).await?;
@@ -291,7 +320,7 @@ async fn keep(
 }
 
 fn forget(state: &mut State, topic: &str, known: &[Tail]) -> Attempt {
-    let cutovers = |tails: &[Tail]| tails.iter().map(|it| (it.0, it.1)).collect::<Vec<_>>();
+    let cutovers = |tails: &[Tail]| tails.iter().map(|it| it.cutover).collect::<Vec<_>>();
     let removed = state
         .tails
         .remove(topic)
