@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_client::{Client, ClientError, ClientResult, now_ms};
 use chronik_client_core::calls::{self, EARLIEST, LATEST, PartitionName};
-use chronik_model::{ErrorCode, Offset, TopicName, calendar};
+use chronik_model::{IntoBTree, ErrorCode, Offset, TopicName, calendar};
 use chronik_status::config::DeletedRange;
 use serde::Serialize;
 
@@ -85,7 +85,7 @@ impl Deletion {
     pub fn execute(&self, client: &mut Client) -> ClientResult<()> {
         let timeout_ms = client.broker_timeout_ms();
         let starts = self.partitions.iter().map(|it| Offset(it.new_start));
-        let starts = BTreeMap::from_iter(self.names.iter().zip(starts));
+        let starts: BTreeMap<_, _> = self.names.iter().zip(starts).into_btree();
         let call = |names: &[PartitionName]| {
             let starts = names.iter().map(|it| (it.clone(), starts[it]));
             calls::delete_records(&Vec::from_iter(starts), timeout_ms)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_client::{Client, ClientResult, KeyValue, OrRefused, list_offset};
 use chronik_client_core::calls::{self, EARLIEST, LATEST, Topic, wire_name};
 use chronik_client_core::{Answer, Call, Target};
-use chronik_model::{ErrorCode, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::DeleteTopicsRequest;
 use chronik_protocol::own::OwnRequest;
@@ -201,7 +201,7 @@ pub fn tiers(client: &mut Client) -> Option<RemoteResponse> {
 /// does not tell it, as to a caller without Describe on the cluster.
 pub fn sizes(client: &mut Client, topics: &[&Topic]) -> Vec<Vec<Option<u64>>> {
     let partitions = topics.iter().flat_map(|it| &it.partitions);
-    let leaders = BTreeSet::from_iter(partitions.filter_map(|it| it.leader));
+    let leaders: BTreeSet<_> = partitions.filter_map(|it| it.leader).into_btree();
     // To name thousands of topics would cost more than the few others in the answer.
     let call = calls::describe_log_dirs((topics.len() == 1).then_some(topics));
     let mut directories = BTreeMap::new();

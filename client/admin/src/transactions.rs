@@ -9,7 +9,7 @@ use chronik_client::{
 };
 use chronik_client_core::calls::{self, PartitionName, TransactionState};
 use chronik_client_core::{BrokerError, Target};
-use chronik_model::{
+use chronik_model::{IntoBTree, 
     ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicName, calendar,
 };
 use clap::Args;
@@ -283,7 +283,7 @@ pub fn open(
         ))
     };
     let before = read_producers(client, partitions, true)?;
-    let before = BTreeSet::from_iter(before.iter().filter_map(key));
+    let before: BTreeSet<_> = before.iter().filter_map(key).into_btree();
     if before.is_empty() {
         return Ok(Vec::new());
     }

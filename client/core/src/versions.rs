@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 use chronik_protocol::api::{Api, Versions};
 use chronik_protocol::messages::ApiVersionsRequest;
 use chronik_protocol::own::OWN_CLIENT;
@@ -26,7 +26,7 @@ impl BrokerVersions {
                 let (min, max) = (api.min_version, api.max_version);
                 (api.api_key, Versions { min, max })
             });
-            Ok(Self(apis.collect()))
+            Ok(Self(apis.into_btree()))
         })
     }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, Bytes, BytesMut};
 use chronik_client_core::calls::{self, CommittedOffset, wire_group, wire_name};
 use chronik_client_core::{Call, Target, is_transient};
-use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use chronik_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use chronik_protocol::messages::{
@@ -242,7 +242,7 @@ impl Member {
         let what = format!("read the offsets of group {}", self.group);
         let found = self.ask(client, &call)?.committed().or_refused(what)?;
         let offsets = (found.iter()).map(|it| (PartitionIndex(it.partition), Offset(it.offset)));
-        Ok(offsets.collect())
+        Ok(offsets.into_btree())
     }
 
     /// Commits offsets of partitions that this member owns.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_cli::CommandError;
+use chronik_model::IntoBTree;
 use chronik_model::calendar;
 use chronik_objects::Store;
 
@@ -165,7 +166,7 @@ impl Backup {
             .list(PRUNED)?
             .into_keys()
             .filter_map(numbered)
-            .collect())
+            .into_btree())
     }
 
     fn get(&self, key: &str) -> Result<Vec<u8>, CommandError> {

@@ -16,7 +16,7 @@ use chronik_cli::transfer::cluster::{Cluster, Owner};
 use chronik_cli::transfer::work::Work;
 use chronik_client::{ClientResult, EARLIEST, LATEST, LogMark, now_ms};
 use chronik_mirror::coordinator::INHERITED_KEYS;
-use chronik_model::{TopicId, calendar};
+use chronik_model::{IntoBTree, TopicId, calendar};
 use chronik_protocol::own::handover::ProducerCopy;
 use chronik_protocol::own::registry::DEFAULT_TOPIC;
 use serde_json::json;
@@ -59,7 +59,7 @@ pub(crate) fn run(
     read_rules(&mut snapshot, cluster)?;
 
     let earlier = previous.iter().flat_map(|it| &it.topics);
-    let earlier: BTreeMap<_, _> = earlier.map(|it| ((&it.name, &it.id), it)).collect();
+    let earlier: BTreeMap<_, _> = earlier.map(|it| ((&it.name, &it.id), it)).into_btree();
     let mut jobs = Vec::new();
     for ((topic, found), extents) in snapshot.topics.iter().zip(&found).zip(extents) {
         // Without an id nothing tells a topic from an earlier one of its name.
@@ -256,7 +256,7 @@ fn check_same_topics(
         .topics()?
         .into_iter()
         .map(|it| (it.name, it.id))
-        .collect();
+        .into_btree();
     match before
         .iter()
         .find(|it| now.get(&it.name).is_some_and(|id| *id != it.id))

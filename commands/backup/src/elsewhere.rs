@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
 use chronik_cli::CommandError;
 use chronik_cli::report::{Report, topics_by};
 use chronik_cli::transfer::selection::Selection;
@@ -26,8 +27,8 @@ impl<'a> Elsewhere<'a> {
         selection: &Selection,
     ) -> Result<Self, CommandError> {
         let unselected = snapshot.unselected.iter().map(String::as_str);
-        let mut sought: BTreeSet<_> = unselected.filter(|it| selection.has(it)).collect();
-        let mut found: BTreeMap<_, _> = sought.iter().map(|name| (*name, None)).collect();
+        let mut sought: BTreeSet<_> = unselected.filter(|it| selection.has(it)).into_btree();
+        let mut found: BTreeMap<_, _> = sought.iter().map(|name| (*name, None)).into_btree();
         if sought.is_empty() {
             return Ok(Self(found));
         }

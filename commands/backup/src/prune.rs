@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
 use chronik_cli::CommandError;
 use chronik_cli::report::{Report, count, size, topics_by};
 use chronik_cli::transfer::work::Work;
@@ -93,7 +94,7 @@ fn plan(args: &PruneArgs, backup: &Backup) -> Result<Plan, CommandError> {
         .map(|(name, (_, number))| (name, number))
         .filter(|(_, number)| old.binary_search(number).is_ok())
         .partition(|(name, _)| left_out.contains(name));
-    let staying: BTreeSet<_> = spared.values().collect();
+    let staying: BTreeSet<_> = spared.values().into_btree();
     for number in &staying {
         keep(&read(**number)?);
     }

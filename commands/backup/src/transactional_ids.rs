@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_cli::CommandError;
+use chronik_model::IntoBTree;
 use chronik_model::batch::{BatchBuilder, BatchSpec, batches, records};
 use chronik_model::codec::field::Field;
 use chronik_model::compression::{DecompressLimits, Decompressor};
@@ -27,7 +28,7 @@ pub(crate) fn write<'a>(
     number: u64,
     reusable: impl Iterator<Item = &'a DataFile>,
 ) -> Result<Vec<DataFile>, CommandError> {
-    let reusable: BTreeMap<_, _> = reusable.map(|it| (&it.sha256, it)).collect();
+    let reusable: BTreeMap<_, _> = reusable.map(|it| (&it.sha256, it)).into_btree();
     ids.sort_unstable_by(|a, b| {
         (a.producer_id, &a.transactional_id).cmp(&(b.producer_id, &b.transactional_id))
     });

@@ -16,7 +16,7 @@ use chronik_client::{
 };
 use chronik_model::batch::{Aborted, BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{IntoBTree, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_runtime::signals::{self, StopSignal};
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat};
@@ -207,7 +207,7 @@ impl Consumer<'_> {
             .filter(|(_, it)| it.next != it.committed);
         let offsets: BTreeMap<_, _> = changed
             .map(|(index, position)| (*index, position.next))
-            .collect();
+            .into_btree();
         if offsets.is_empty() {
             return Ok(Standing::Member);
         }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
+use chronik_model::IntoBTree;
 use chronik_client::{
     BrokerAddress, Client, ClientError, ClientResult, Connection, IfMissing, Login, ask_status,
     calls, name_transactions, now_ms, plain,
@@ -67,7 +68,7 @@ fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Ve
     let mut findings: Vec<Finding> = seeds.iter().map(|it| of_seed(it, cluster_id)).collect();
     let reached = reached.filter(|(_, it)| it.cluster_id == cluster_id);
     let is_remote = reached.clone().any(|(address, _)| !is_local(&address.host));
-    let told: BTreeSet<_> = reached.clone().flat_map(|(_, it)| &it.brokers).collect();
+    let told: BTreeSet<_> = reached.clone().flat_map(|(_, it)| &it.brokers).into_btree();
     let addresses = told.iter().map(|(_, host, port)| BrokerAddress {
         host: host.clone(),
         port: u16::try_from(*port).unwrap_or(0),

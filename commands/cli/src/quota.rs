@@ -2,7 +2,7 @@
 
 use chronik_admin::quotas::{self, Entity};
 use chronik_client::{Client, ClientResult, KeyValue};
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 use clap::{Args, Subcommand};
 
 use crate::args::parse_non_empty;
@@ -79,7 +79,7 @@ impl EntityArgs {
         Entity(
             given
                 .map(|(kind, name, _)| (kind.to_owned(), name.clone()))
-                .collect(),
+                .into_btree(),
         )
     }
 }

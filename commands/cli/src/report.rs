@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use chronik_model::IntoBTree;
+
 use crate::error::CommandError;
 use crate::output::{Output, prefixed};
 
@@ -45,7 +47,7 @@ pub fn topics_by<'a, K: Ord>(topics: impl Iterator<Item = (&'a str, K)>) -> BTre
         (named, more) => format!("topics {} and {} more", named.join(", "), more.len()),
     };
     let groups = groups.into_iter();
-    groups.map(|(key, names)| (key, text(&names))).collect()
+    groups.map(|(key, names)| (key, text(&names))).into_btree()
 }
 
 /// `1 topic`, `2 topics`.

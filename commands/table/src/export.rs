@@ -8,7 +8,7 @@ use chronik_cli::report::{count, size};
 use chronik_cli::{GlobalArgs, Output, tell};
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{Client, ClientError, ClientResult, IfMissing, described, now_ms, plain};
-use chronik_model::TopicName;
+use chronik_model::{IntoBTree, TopicName};
 use chronik_model::config::{Layers, TopicConfig, TopicTable};
 use chronik_objects::{Settings, Store};
 use chronik_registry_client::Decode;
@@ -275,7 +275,7 @@ impl ValueArgs {
             .into_values()
             .flatten()
             .flat_map(|it| it.own)
-            .collect();
+            .into_btree();
         let table = TopicConfig::resolve(&own, &Layers::of_static(&BTreeMap::new())).table;
         Ok(TopicTable {
             format: self.format.unwrap_or(table.format),

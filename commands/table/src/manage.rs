@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use chronik_model::IntoBTree;
 use chronik_cli::report::count;
 use chronik_cli::{GlobalArgs, Output, Prompt, tell};
 use chronik_client::calls::{self, ConfigResource};
@@ -301,7 +302,7 @@ fn settings_in(path: &Path) -> Result<BTreeMap<String, String>, String> {
     Ok(properties
         .into_iter()
         .map(|it| (it.key, it.value))
-        .collect())
+        .into_btree())
 }
 
 /// Those of one node, without its secrets.
@@ -320,7 +321,7 @@ fn settings_of_cluster(client: &mut Client) -> ClientResult<BTreeMap<String, Str
     };
     Ok(settings
         .filter(|it| it.0.starts_with("chronik.table.") && !is_relative(it))
-        .collect())
+        .into_btree())
 }
 
 fn missing(warehouse: &Warehouse, topic: &str) -> ClientError {

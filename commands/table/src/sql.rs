@@ -7,7 +7,7 @@ use std::sync::atomic::AtomicBool;
 
 use chronik_cli::{GlobalArgs, OutputFormat, tell};
 use chronik_client::{Client, ClientError, ClientResult, Topic};
-use chronik_model::TopicName;
+use chronik_model::{IntoBTree, TopicName};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::args::SqlArgs;
@@ -39,11 +39,9 @@ pub(crate) fn run(args: &SqlArgs, client: &mut Client, globals: &GlobalArgs) -> 
         .output()
         .map_err(cannot_run)?;
     let all = client.all_topics()?;
-    let topics = BTreeSet::from_iter(
-        table_names(&args.query)
+    let topics: BTreeSet<_> = table_names(&args.query)
             .into_iter()
-            .filter_map(|it| topic_named(&all, it)),
-    );
+            .filter_map(|it| topic_named(&all, it)).into_btree();
     if topics.is_empty() {
         return Err(ClientError::Usage(
             "the query names no topic of the cluster. Write a name with . or - in double quotes, and see what is there with: topic list".to_owned(),

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::IntoBTree;
 use chronik_model::codec::{Decode, Encode, Input};
 use chronik_model::fields;
 use chronik_security::acl::{Acl, AclFields, AclFilter};
@@ -32,7 +33,7 @@ pub enum AlterAcls {
 pub(crate) fn alter(image: &MetadataImage, request: &AlterAcls) -> Outcome {
     let (lists, record): (Vec<Vec<Acl>>, fn(_) -> _) = match request {
         AlterAcls::Create(acls) => {
-            let new: BTreeSet<&Acl> = acls.iter().filter(|it| !image.acls.contains(it)).collect();
+            let new: BTreeSet<&Acl> = acls.iter().filter(|it| !image.acls.contains(it)).into_btree();
             let new = new.into_iter().cloned().collect();
             (vec![new], MetadataRecord::AclCreated)
         }
@@ -46,7 +47,7 @@ pub(crate) fn alter(image: &MetadataImage, request: &AlterAcls) -> Outcome {
             (found.collect(), MetadataRecord::AclDeleted)
         }
     };
-    let changed: BTreeSet<&Acl> = lists.iter().flatten().collect();
+    let changed: BTreeSet<&Acl> = lists.iter().flatten().into_btree();
     if changed.len() > MAX_CHANGED || lists.iter().map(Vec::len).sum::<usize>() > MAX_LISTED {
         return Outcome::unchanged(ControllerReply::TooLarge);
     }

@@ -11,7 +11,7 @@ mod sessions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_model::{
+use chronik_model::{IntoBTree, 
     BrokerEpoch, ErrorCode, Mono, NodeId, Now, Offset, TopicId, TopicPartition, mutant,
 };
 
@@ -90,7 +90,7 @@ impl Vacancy {
     fn live_logs(&self, image: &MetadataImage) -> BTreeMap<NodeId, LogEnd> {
         let logs = self.logs.iter();
         let logs = logs.filter(|(node, (epoch, _))| image.live_epoch(**node) == Some(*epoch));
-        logs.map(|(node, (_, log))| (*node, *log)).collect()
+        logs.map(|(node, (_, log))| (*node, *log)).into_btree()
     }
 }
 

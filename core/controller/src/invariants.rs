@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use chronik_model::{NodeId, mutant};
+use chronik_model::{IntoBTree, NodeId, mutant};
 
 use crate::cause::Cause;
 use crate::delta::MetadataDelta;
@@ -113,7 +113,7 @@ impl Members {
     /// Checks the list that `leader` proposes after this one.
     pub(crate) fn check_change(&self, next: &Self, leader: NodeId) {
         let [before, after] =
-            [self, next].map(|list| BTreeSet::from_iter(list.voters().map(|it| it.node_id)));
+            [self, next].map(|list| list.voters().map(|it| it.node_id).into_btree::<BTreeSet<_>>());
         let changed = &before ^ &after;
         assert!(changed.len() <= 1, "two majorities need not overlap");
         assert!(

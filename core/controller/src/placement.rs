@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::rng::Rng;
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId, mutant};
+use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId, mutant};
 
 use crate::image::{BrokerImage, MetadataImage, PartitionImage};
 use crate::record::{MetadataRecord, PartitionRecord};
@@ -136,7 +136,7 @@ pub(crate) fn check_replicas(
     if replicas.is_empty() {
         return Err("the list of replicas is empty".into());
     }
-    if replicas.iter().collect::<BTreeSet<_>>().len() != replicas.len() {
+    if replicas.iter().into_btree::<BTreeSet<_>>().len() != replicas.len() {
         return Err("a broker is named twice".into());
     }
     for node in replicas.iter().filter(|node| !current.contains(node)) {

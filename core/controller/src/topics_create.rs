@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::rng::Rng;
 use chronik_model::usage::STATE_LIMIT_KEY;
-use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, NodeId, TopicId, TopicName};
 
 use crate::controller::{Context, Outcome};
 use crate::image::{ConfigMap, MIN_INSYNC_REPLICAS, collision_key};
@@ -71,7 +71,7 @@ pub(crate) fn once_each<'a, T, K: Ord + 'a>(
 /// The items that occur more than once.
 pub(crate) fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
-    items.filter(|item| !seen.insert(*item)).collect()
+    items.filter(|item| !seen.insert(*item)).into_btree()
 }
 
 /// How many more replicas a request may create.

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use chronik_messages::{Client, Clients, ConnectionId, DirectoryInput, FrontendInput};
-use chronik_model::{Mono, Now};
+use chronik_model::{IntoBTree, Mono, Now};
 
 use super::{BROKER_LISTENER, CloseReason, Connection, Connections, Environment, FrontendOutput};
 
@@ -27,7 +27,7 @@ impl Farewell {
         let connections = connections.iter_mut();
         let of_clients = connections.filter(|it| !it.is_of_node && is_client(env, &it.client));
         Self {
-            open: of_clients.map(|connection| connection.id).collect(),
+            open: of_clients.map(|connection| connection.id).into_btree(),
             quiet_at: now.mono.plus_ms(QUIET_MS),
             to_close: None,
             reported: None,

@@ -4,7 +4,7 @@ use chronik_controller::{
     Aside, BrokerImage, Cause, Member, Members, MetadataImage, Office, Roles, TopicImage,
 };
 use chronik_model::ids::base64_url;
-use chronik_model::{Level, NodeId};
+use chronik_model::{IntoBTree, Level, NodeId};
 use chronik_status::{Election, Layout, NodeLayout, PartitionLayout, Partitions, SetAside, Turn};
 
 use crate::ClusterView;
@@ -27,7 +27,7 @@ impl ClusterView {
             removed_directories: (image.members().into_iter().flat_map(|it| &it.removed))
                 .map(|it| base64_url(&it.0))
                 .collect(),
-            nodes: members.chain(registered).collect(),
+            nodes: members.chain(registered).into_btree(),
             voters: ids(&self.voters),
             voters_wanted: image.members().map_or(1, Members::voters_wanted),
             partitions: image

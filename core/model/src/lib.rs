@@ -6,6 +6,7 @@
 //! read all follow from the same table of configuration keys.
 
 pub mod batch;
+mod btree;
 pub mod calendar;
 pub mod checksum;
 pub mod codec;
@@ -28,6 +29,7 @@ pub mod tier;
 pub mod time;
 pub mod usage;
 
+pub use btree::{BTree, IntoBTree};
 pub use error_code::ErrorCode;
 pub use ids::{
     BrokerEpoch, LeaderEpoch, LogId, NodeId, PartitionIndex, ProducerEpoch, ProducerId, TopicId,

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use chronik_controller::{Hello, Member, Members, PeerAddress, Roles, Standing};
 use chronik_model::rng::Rng;
-use chronik_model::{Mono, NodeId};
+use chronik_model::{IntoBTree, Mono, NodeId};
 
 /// The default of `formation.timeout.ms`.
 pub const FORMATION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -96,7 +96,7 @@ impl Formation {
                 |id| id.0.to_string(),
             )
         };
-        let names: BTreeSet<String> = start.list.iter().map(name).collect();
+        let names: BTreeSet<String> = start.list.iter().map(name).into_btree();
         let list = hash(Vec::from_iter(names).join(",").as_bytes());
         Self {
             start,

@@ -20,7 +20,7 @@ use chronik_controller::{ControllerReply, ControllerRequest};
 use chronik_messages::{
     Asker, ClusterView, Heirs, Message, Order, Pong, Severity, ShardId, ShardInput,
 };
-use chronik_model::{Mono, NodeId, Now, Offset, mutant};
+use chronik_model::{IntoBTree, Mono, NodeId, Now, Offset, mutant};
 
 use super::Quorum;
 
@@ -149,7 +149,7 @@ impl Lease {
         }
         let heirs = self.heirs.values().flatten();
         Arc::new(ClusterView {
-            heirs: Arc::new(heirs.map(|(partition, heir)| (*partition, *heir)).collect()),
+            heirs: Arc::new(heirs.map(|(partition, heir)| (*partition, *heir)).into_btree()),
             ..ClusterView::clone(view)
         })
     }

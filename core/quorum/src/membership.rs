@@ -8,7 +8,7 @@ use chronik_controller::{
 use chronik_messages::{
     Greeting, Levels, Message, Order, Peer, PeersInput, Roster, Severity, below_level,
 };
-use chronik_model::{Level, Mono, NodeId, Now, mutant};
+use chronik_model::{IntoBTree, Level, Mono, NodeId, Now, mutant};
 
 use super::Quorum;
 use crate::formation::Formation;
@@ -80,7 +80,7 @@ impl Membership {
             .iter()
             .chain(committed)
             .map(|it| (it.node_id, it))
-            .collect();
+            .into_btree();
         nodes.remove(&self.hello().node.node_id);
         let peer = |(node_id, member): (NodeId, &Member)| {
             let heard = self
@@ -127,7 +127,7 @@ impl Membership {
         let rival = self
             .seat()
             .filter(|it| it.directory.is_some() && it.directory != own.directory);
-        let addresses = others.chain(rival.map(|it| &it.quorum)).cloned().collect();
+        let addresses = others.chain(rival.map(|it| &it.quorum)).cloned().into_btree();
         out.push(Message::Peers(PeersInput::Greet(
             addresses,
             Box::new(self.hello().clone()),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_controller::{BrokerWish, Cause, Heartbeat, PartitionReport, Readings};
 use chronik_messages::{ClusterView, ShardId};
-use chronik_model::{Mono, NodeId, TopicPartition};
+use chronik_model::{IntoBTree, Mono, NodeId, TopicPartition};
 
 use super::observer::Observer;
 
@@ -92,7 +92,7 @@ impl Session {
         if self.greeted.replace(controller) != Some(controller) || self.repeat_at <= now {
             self.repeat_at = next;
             self.reports.retain(|_, report| !is_outdated(report));
-            self.unsent = self.reports.keys().copied().collect();
+            self.unsent = self.reports.keys().copied().into_btree();
         }
         self.due = Some(self.repeat_at);
         let unsent = std::mem::take(&mut self.unsent).into_iter();

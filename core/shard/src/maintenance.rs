@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_memory::{Lease, Line, Place};
 use chronik_messages::{PartitionAnswer, RetentionPreview};
-use chronik_model::{Mono, Now, TopicPartition};
+use chronik_model::{IntoBTree, Mono, Now, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::compaction::{Committed, CompactionSettings};
 use chronik_storage::log::{PartitionLog, Retention};
@@ -152,7 +152,7 @@ impl Maintenance {
             let slots = replicas.held().map(|(_, slot)| slot);
             let compacted: BTreeMap<_, _> = slots
                 .filter_map(|slot| Some((slot, committed_to_compact(replicas, slot)?)))
-                .collect();
+                .into_btree();
             let committed = |slot| compacted.get(&slot).copied();
             // Tombstones go by the clock that expiry goes by.
             let (wall_ms, leap) = self.clock.read(now);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use chronik_messages::ClusterView;
-use chronik_model::{Now, ProducerEpoch, ProducerId, TopicName, TopicPartition};
+use chronik_model::{IntoBTree, Now, ProducerEpoch, ProducerId, TopicName, TopicPartition};
 use chronik_status::HangingTransaction;
 use chronik_storage::log::PartitionLog;
 use chronik_storage::log::transactions::{InTransaction, OpenTransaction};
@@ -55,7 +55,7 @@ impl Beginnings {
         if self.times.len() > FEW_PRODUCERS.max(2 * self.kept) {
             let open = log.open_transactions();
             let known = open.filter_map(|it| self.times.remove_entry(&it.producer_id));
-            self.times = known.collect();
+            self.times = known.into_btree();
             self.kept = self.times.len();
         }
         self.times.insert(producer_id, wall_ms);

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 
+use chronik_model::IntoBTree;
+
 use crate::report::Vitals;
 use crate::status::{Blocker, ClusterStatus, Node, Partitions, Reason, list};
 
@@ -215,7 +217,7 @@ fn peers(status: &ClusterStatus) -> Vec<Finding> {
             format!("nodes {nodes} reach each other"),
         ));
     }
-    let versions: BTreeSet<&str> = reports().map(|(_, it)| &*it.version).collect();
+    let versions: BTreeSet<&str> = reports().map(|(_, it)| &*it.version).into_btree();
     if versions.len() > 1 {
         let message = format!(
             "the nodes run versions {}",
@@ -262,7 +264,7 @@ fn transactions(status: &ClusterStatus) -> Option<Finding> {
     let hanging = status.hanging_transactions.iter().map(|it| &it.transaction);
     let names: BTreeSet<String> = hanging
         .map(|it| format!("{}-{}", it.topic, it.partition))
-        .collect();
+        .into_btree();
     Some(Finding::problem(
         "transactions",
         format!(

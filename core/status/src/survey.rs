@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_model::{Mono, Now};
+use chronik_model::{IntoBTree, Mono, Now};
 use serde::{Deserialize, Serialize};
 
 use crate::evidence::Evidence;
@@ -166,7 +166,7 @@ impl<A> Survey<A> {
             let evidence = Evidence {
                 own: self.own,
                 layout,
-                reports: fresh.map(|(id, it)| (*id, &it.report)).collect(),
+                reports: fresh.map(|(id, it)| (*id, &it.report)).into_btree(),
             };
             if now.mono < round.began.mono + PATIENCE && !is_enough(&evidence, round.want) {
                 self.rounds.insert(number, round);

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::IntoBTree;
+
 use crate::evidence::Evidence;
 use crate::layout::{NodeLayout, PartitionLayout};
 use crate::status::{
@@ -18,7 +20,7 @@ pub(crate) fn judge(evidence: &Evidence<'_>, at_ms: i64) -> ClusterStatus {
     let judge = Judge {
         evidence,
         doubt: evidence.doubt(),
-        unsound: (members.keys().map(|id| (*id, evidence.unsound(*id)))).collect(),
+        unsound: (members.keys().map(|id| (*id, evidence.unsound(*id)))).into_btree(),
     };
     let nodes = members.into_iter().map(|(id, node)| judge.node(id, node));
     let nodes: Vec<NodeStatus> = nodes.collect();

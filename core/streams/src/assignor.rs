@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::mutant;
+use chronik_model::{IntoBTree, mutant};
 
 use crate::layout::Layout;
 use crate::task::{Role, Task, Tasks};
@@ -142,7 +142,7 @@ impl Board {
         Self {
             targets: vec![Tasks::new(); members.len()],
             process_of,
-            by_load: processes.iter().map(Process::load).zip(0..).collect(),
+            by_load: processes.iter().map(Process::load).zip(0..).into_btree(),
             processes,
         }
     }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use chronik_model::IntoBTree;
 use chronik_model::streams::{CopartitionGroup, InternalTopic, Status, Subtopology, Topology};
 
 use crate::task::Task;
@@ -73,7 +74,7 @@ impl<'a> Plan<'a> {
             .flat_map(|part| &part.sources)
             .map(String::as_str);
         let absent: BTreeSet<&str> =
-            (sources.filter(|it| (self.partitions_of)(it).is_none())).collect();
+            (sources.filter(|it| (self.partitions_of)(it).is_none())).into_btree();
         if !absent.is_empty() {
             let text = format!("Source topics {} are missing.", some_of(absent.into_iter()));
             return Err((Status::MISSING_SOURCE_TOPICS, text));
@@ -118,7 +119,7 @@ impl<'a> Plan<'a> {
         let internal = || chosen(&group.repartition_sources, &part.repartition_sources).flatten();
         let fixed = internal().filter(|it| it.partitions > 0).map(|it| &it.name);
         let given = chosen(&group.sources, &part.sources).flatten().chain(fixed);
-        let given: BTreeMap<i32, &String> = given.map(|it| (self.size(it), it)).collect();
+        let given: BTreeMap<i32, &String> = given.map(|it| (self.size(it), it)).into_btree();
         if let (Some((least, narrow)), Some((most, wide))) =
             (given.first_key_value(), given.last_key_value())
             && least != most

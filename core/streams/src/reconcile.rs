@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::IntoBTree;
+
 use crate::task::{Role, Task, Tasks};
 
 /// Tasks with their role, and the member epoch from which on the member has them. That of a standby task is 0.
@@ -51,7 +53,7 @@ impl Current {
             .assigned
             .iter()
             .map(|(task, (role, _))| (task.clone(), *role)))
-        .collect()
+        .into_btree()
     }
 
     /// All tasks that it may be running.

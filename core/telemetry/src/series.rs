@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use chronik_model::IntoBTree;
+
 use crate::otlp::Attribute;
 
 /// Labels of one series, without the two that name its client.
@@ -76,7 +78,7 @@ impl Collector {
             let counts = is_name && !text.is_empty() && !TAKEN_LABELS.contains(&key.as_str());
             counts.then(|| (key, text.to_string()))
         });
-        self.values.insert((name, labels.collect()), value);
+        self.values.insert((name, labels.into_btree()), value);
     }
 
     pub(crate) const fn drop_one(&mut self) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_model::tier::{Catalogs, Head, Refusal};
-use chronik_model::{Offset, TopicId, TopicPartition};
+use chronik_model::{IntoBTree, Offset, TopicId, TopicPartition};
 
 use crate::ask::Batches;
 use crate::catalog::{Catalog, GroupOffsets};
@@ -147,7 +147,7 @@ pub fn unclaimed(
         .copied()
         .map(name::of_topic)
         .chain(own)
-        .collect();
+        .into_btree();
     Job::new(retry_policy, async move |io| {
         let (mut found, mut after) = (Vec::new(), String::new());
         while found.len() < limit

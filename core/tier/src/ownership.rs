@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use chronik_model::tier::{CatalogToken, Catalogs, Refusal};
-use chronik_model::{TopicId, mutant};
+use chronik_model::{IntoBTree, TopicId, mutant};
 
 use crate::catalog::{Catalog, Contents};
 use crate::format::Sealed;
@@ -109,8 +109,8 @@ impl Catalog {
     #[must_use]
     pub fn is_foreign_to(&self, cluster_id: &str, topics: &[OwnTopic<'_>]) -> bool {
         let theirs = &self.contents.topics.0;
-        let names = BTreeSet::from_iter(theirs.iter().map(|it| it.name.as_str()));
-        let mut ids = BTreeSet::from_iter(theirs.iter().map(|it| it.id));
+        let names: BTreeSet<_> = theirs.iter().map(|it| it.name.as_str()).into_btree();
+        let mut ids: BTreeSet<_> = theirs.iter().map(|it| it.id).into_btree();
         ids.extend(&self.contents.deleted.0);
         let is_unknown = |it: &OwnTopic<'_>| match it.is_tiered {
             true => !ids.contains(&it.id),

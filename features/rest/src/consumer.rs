@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use chronik_client::Login;
 use chronik_client::calls::PartitionName;
 use chronik_http::{HttpCaller, Response};
-use chronik_model::{Offset, Principal, TopicName};
+use chronik_model::{IntoBTree, Offset, Principal, TopicName};
 use chronik_registry_client::escaped;
 use chronik_runtime::sync::lock;
 use regex::Regex;
@@ -249,7 +249,7 @@ impl State {
             let known = before.get(&place).copied();
             (place, known.unwrap_or_default())
         };
-        self.positions = places.into_iter().map(position).collect();
+        self.positions = places.into_iter().map(position).into_btree();
         self.moves += 1;
     }
 

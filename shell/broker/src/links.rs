@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use chronik_metrics::LinkCounters;
-use chronik_model::Mono;
+use chronik_model::{IntoBTree, Mono};
 use chronik_node::api::controller_endpoint;
 use chronik_node::{LinkId, Message, PeerAddress, Peers, PeersInput, PeersOutput};
 use chronik_ports::tls::Port;
@@ -428,7 +428,7 @@ impl Links {
         let accepted = self.connections.iter();
         let accepted = accepted.filter(|(_, connection)| connection.address.is_none());
         let accepted = accepted.map(|(id, it)| ((it.deadline().is_none(), it.last_read), *id));
-        let accepted: BTreeSet<((bool, Mono), LinkId)> = accepted.collect();
+        let accepted: BTreeSet<((bool, Mono), LinkId)> = accepted.into_btree();
         if accepted.len() >= MAX_ACCEPTED
             && let Some((_, id)) = accepted.first()
         {

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
+
 use super::failure::ConfigFailure;
 use super::providers::World;
 use super::settings::{Setting, Settings};
@@ -295,7 +297,7 @@ impl Protocols {
             None => PROTOCOLS
                 .iter()
                 .map(|name| (name.to_string(), name.to_string()))
-                .collect(),
+                .into_btree(),
         };
         Self {
             by_listener,

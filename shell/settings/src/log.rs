@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
+use chronik_model::IntoBTree;
 use chronik_node::{LogLevel, Loggers, ROOT_LOGGER};
 
 use crate::parsed;
@@ -76,7 +77,7 @@ pub fn parse_level(text: &str) -> Result<String, String> {
 /// As for [`parse_level`].
 pub fn parse_loggers(text: &str) -> Result<Loggers, String> {
     let known = LOGGERS.iter().map(|logger| ((*logger).to_owned(), None));
-    let mut own: BTreeMap<String, Option<LogLevel>> = known.collect();
+    let mut own: BTreeMap<String, Option<LogLevel>> = known.into_btree();
     // Where only some loggers are named, the others are silent.
     let mut root = LogLevel::Off;
     for item in text.split(',') {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use chronik_model::Principal;
+use chronik_model::{IntoBTree, Principal};
 use chronik_model::config::broker_key;
 use chronik_node::LoginRules;
 use chronik_security::authorizer::Authorizer;
@@ -123,7 +123,7 @@ impl<'a> Keys<'a> {
             let ms = self.number(Some(mechanism), REAUTH);
             (mechanism, Some(ms).filter(|ms| *ms > 0))
         };
-        let mechanisms = mechanisms.into_iter().map(session).collect();
+        let mechanisms = mechanisms.into_iter().map(session).into_btree();
         Ok((self.rules(mechanisms, plain), issuer))
     }
 

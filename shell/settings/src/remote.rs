@@ -11,6 +11,8 @@ use std::fmt;
 
 pub(super) use self::attach::attachable;
 pub(super) use self::unread::unread_keys;
+use chronik_model::IntoBTree;
+
 use crate::settings::Settings;
 use crate::{ConfigFailure, ServerConfig, parsed};
 
@@ -164,7 +166,7 @@ impl Plugin<'_> {
         });
         Ok(BucketConfig {
             url,
-            storage: storage.collect(),
+            storage: storage.into_btree(),
             prefix,
             may_ask_platform: settings.text_or_default("chronik.remote.credentials") == "platform",
             memory_bytes: parsed(settings, "chronik.remote.memory.bytes").unwrap_or_default(),

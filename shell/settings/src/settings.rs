@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
+use chronik_model::IntoBTree;
 use chronik_model::config::{
     ConfigError, begins_like_a_broker_key, broker_key, broker_keys, is_key_of_kafka_3, process_key,
     process_keys, topic_key, validate,
@@ -170,7 +171,7 @@ impl Settings {
     pub(crate) fn static_broker(&self) -> BTreeMap<String, String> {
         self.iter()
             .map(|setting| (setting.name.clone(), setting.value.clone()))
-            .collect()
+            .into_btree()
     }
 
     /// Adds to `failure` every key that is unknown and every value that breaks a rule.

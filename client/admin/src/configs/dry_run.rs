@@ -2,7 +2,7 @@
 
 use chronik_client::{Client, ClientResult, plain};
 use chronik_client_core::Target;
-use chronik_model::{NodeId, calendar};
+use chronik_model::{IntoBTree, NodeId, calendar};
 use chronik_protocol::messages::DescribeConfigsRequest;
 use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, NODE_TAG, Question};
 use serde_json::{Value, json};
@@ -40,7 +40,7 @@ impl Forecast {
         let request = question_about(
             resource,
             &keys,
-            &Question::DryRun(values.iter().cloned().collect()),
+            &Question::DryRun(values.iter().cloned().into_btree()),
         );
         let response = client.call(target(resource), &request)?;
         let Some(Answer::DryRun(mut plan)) = answer_in(&response) else {

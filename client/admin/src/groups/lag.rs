@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_client::{Client, ClientError, ClientResult, described};
 use chronik_client_core::calls::{self, LATEST, PartitionName, ReadLimit, Topic, wire_group};
 use chronik_client_core::{Call, Target};
-use chronik_model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use chronik_model::{IntoBTree, LeaderEpoch, NodeId, PartitionIndex, TopicName};
 use chronik_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 use chronik_protocol::share::DescribeShareGroupOffsetsRequest;
 use serde::Serialize;
@@ -58,7 +58,7 @@ pub fn lags(
     };
     let mut lookup = Lookup {
         client,
-        topics: topics.iter().map(|it| (it.name.as_str(), it)).collect(),
+        topics: topics.iter().map(|it| (it.name.as_str(), it)).into_btree(),
         ends: BTreeMap::new(),
         silent: BTreeSet::new(),
     };
@@ -150,7 +150,7 @@ impl Lookup<'_> {
         let lag = |(name, offset)| Some(self.ends[&name]?.saturating_sub(offset).max(0));
         (committed.into_iter())
             .map(|(group, offsets)| (group, offsets.into_iter().map(lag).collect()))
-            .collect()
+            .into_btree()
     }
 
     fn learn_ends(&mut self, leader: NodeId, mut partitions: Vec<(PartitionName, LeaderEpoch)>) {
@@ -179,7 +179,7 @@ impl Lookup<'_> {
                 .map(|(code, lag)| (code == 0 && lag >= 0).then_some(lag));
             (group.group_id, lags.collect())
         });
-        lags.collect()
+        lags.into_btree()
     }
 
     /// The groups with a member that reads the topic. A consumer need not commit, while share groups and streams groups always do.
@@ -209,7 +209,7 @@ impl Lookup<'_> {
             .into_iter()
             .filter(reads)
             .map(|it| it.group)
-            .collect()
+            .into_btree()
     }
 
     fn call<C: Call>(&mut self, node: NodeId, call: &C) -> Option<C::Answer> {

@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use chronik_model::IntoBTree;
 use chronik_client::{
     Client, ClientError, ClientResult, call_coordinator, check, parse_offset, parse_partition,
     parse_topic, plain,
@@ -182,7 +183,7 @@ pub fn parse_offsets(text: &str) -> Result<Vec<CommittedOffset>, String> {
 
 /// Offsets in the ranges of one topic that a group has not reached. Where it has committed nothing, it has read nothing.
 fn missed(ranges: &[&DeletedRange], offsets: &[CommittedOffset]) -> u64 {
-    let offsets = BTreeMap::from_iter(offsets.iter().map(|it| (it.partition, it.offset)));
+    let offsets: BTreeMap<_, _> = offsets.iter().map(|it| (it.partition, it.offset)).into_btree();
     let counts = ranges.iter().map(|it| {
         let reached = offsets
             .get(&it.partition)

@@ -16,7 +16,7 @@ use chronik_client::{
 use chronik_client_core::calls::{EARLIEST, IfMissing, LATEST};
 use chronik_model::batch::{BatchError, OwnedRecord, RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use super::reset::commit;
@@ -136,7 +136,7 @@ impl Redrive {
         let sources = shared::starts(client, &self.group)?.into_iter();
         let mut run = Run {
             redrive: self,
-            sources: sources.map(|(it, _)| (it.topic, it.partition)).collect(),
+            sources: sources.map(|(it, _)| (it.topic, it.partition)).into_btree(),
             client,
             last_read: None,
             pending: Vec::new(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::IntoBTree;
 use chronik_protocol::messages::create_acls_request::AclCreation;
 use chronik_protocol::messages::delete_acls_request::DeleteAclsFilter;
 use chronik_protocol::messages::{CreateAclsRequest, DeleteAclsRequest, DescribeAclsRequest};
@@ -55,7 +56,7 @@ pub fn describe_acls() -> TypedCall<DescribeAclsRequest, Answer<BTreeSet<Acl>>> 
                 operation: acl.operation,
             })
         });
-        Ok(all.collect())
+        Ok(all.into_btree())
     })
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::{Level, NodeId, TopicName};
+use chronik_model::{IntoBTree, Level, NodeId, TopicName};
 use chronik_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -169,7 +169,7 @@ pub fn reassign(
     let request = AlterPartitionReassignmentsRequest::default()
         .with_topics(topics)
         .with_allow_replication_factor_change(may_change_factor)
-        .with_unknown_tagged_fields(tag.into_iter().collect());
+        .with_unknown_tagged_fields(tag.into_iter().into_btree());
     TypedCall::new(request, |response| {
         check(response.error_code, response.error_message.as_deref())?;
         let topics = (response.responses.into_iter()).map(|it| (it.name, it.partitions));

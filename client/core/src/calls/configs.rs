@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::{NodeId, TopicName};
+use chronik_model::{IntoBTree, NodeId, TopicName};
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::incremental_alter_configs_request::{
     AlterConfigsResource, AlterableConfig,
@@ -87,7 +87,7 @@ pub fn describe_configs(
             let checked = check(result.error_code, result.error_message.as_deref());
             (result.resource_name.to_string(), checked.map(|()| values))
         });
-        answers.collect()
+        answers.into_btree()
     })
 }
 
@@ -117,7 +117,7 @@ pub fn alter_configs(
             let answer = check(it.error_code, it.error_message.as_deref());
             (it.resource_name.to_string(), answer)
         });
-        answers.collect()
+        answers.into_btree()
     })
 }
 

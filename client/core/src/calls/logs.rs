@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::batch::Aborted;
-use chronik_model::{LeaderEpoch, Offset, ProducerId, TopicId};
+use chronik_model::{IntoBTree, LeaderEpoch, Offset, ProducerId, TopicId};
 pub use chronik_protocol::fetch::IsolationLevel;
 use chronik_protocol::messages::delete_records_request::{
     DeleteRecordsPartition, DeleteRecordsTopic,
@@ -163,7 +163,7 @@ pub(crate) fn fetch_naming(
     // With topic ids, a topic that was deleted and created again can not be taken for the old one.
     let has_ids = !all.is_empty() && all.iter().all(|it| it.id != TopicId::ZERO);
     let topics = all.chunk_by(|a, b| a.id == b.id).filter(|_| has_ids);
-    let names: BTreeMap<_, _> = topics.map(|it| (it[0].id, it[0].key.0.clone())).collect();
+    let names: BTreeMap<_, _> = topics.map(|it| (it[0].id, it[0].key.0.clone())).into_btree();
     let mut call = TypedCall::new(request, move |response: FetchResponse| {
         let topics = response.responses.into_iter().map(|it| {
             let by_id = names.get(&messages::topic_id(it.topic_id));

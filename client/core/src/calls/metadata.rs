@@ -1,6 +1,6 @@
 //! Brokers, topics and coordinators.
 
-use chronik_model::{LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicName};
+use chronik_model::{IntoBTree, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -110,7 +110,7 @@ pub fn metadata(
             (response.brokers.iter()).map(|it| (NodeId(it.node_id.0), address(&it.host, it.port)));
         Metadata {
             cluster_id: response.cluster_id.unwrap_or_default().to_string(),
-            brokers: brokers.collect(),
+            brokers: brokers.into_btree(),
             controller: node_of(response.controller_id),
             topics,
             misnamed,

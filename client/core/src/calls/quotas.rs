@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::IntoBTree;
 use chronik_protocol::messages::alter_client_quotas_request::{EntityData, EntryData, OpData};
 use chronik_protocol::messages::{AlterClientQuotasRequest, DescribeClientQuotasRequest};
 
@@ -26,7 +27,7 @@ pub fn describe_quotas() -> TypedCall<DescribeClientQuotasRequest, Answer<Quotas
                 (it.entity_type.to_string(), name)
             });
             let values = entry.values.iter().map(|it| (it.key.to_string(), it.value));
-            all.entry(entity.collect()).or_default().extend(values);
+            all.entry(entity.into_btree()).or_default().extend(values);
         }
         Ok(all)
     })

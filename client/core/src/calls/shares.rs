@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_model::{LeaderEpoch, TopicId};
+use chronik_model::{IntoBTree, LeaderEpoch, TopicId};
 use chronik_protocol::messages::alter_share_group_offsets_request::{
     AlterShareGroupOffsetsRequestPartition, AlterShareGroupOffsetsRequestTopic,
 };
@@ -67,7 +67,7 @@ pub fn alter_share_offsets(
         let partition = AlterShareGroupOffsetsRequestPartition::default()
             .with_partition_index(it.partition)
             .with_start_offset(it.offset)
-            .with_unknown_tagged_fields(tags.collect());
+            .with_unknown_tagged_fields(tags.into_btree());
         (it.topic, partition)
     });
     let topics = by_topic(partitions, |name, all| {
@@ -119,7 +119,7 @@ pub fn read_share_state(
             let id = messages::topic_id(topic.topic_id);
             (topic.partitions.into_iter()).map(move |it| ((id, it.partition), it))
         });
-        states.collect()
+        states.into_btree()
     })
 }
 

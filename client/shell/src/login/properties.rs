@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use chronik_model::IntoBTree;
 use chronik_client_core::BrokerAddress;
 use chronik_runtime::java::read_properties;
 
@@ -79,7 +80,7 @@ impl Properties {
         let entries = self.0.iter();
         let own = entries
             .filter_map(|(key, value)| Some((key.strip_prefix(prefix)?.to_owned(), value.clone())));
-        Self(own.collect())
+        Self(own.into_btree())
     }
 
     /// A key that is set and is about TLS or SASL.

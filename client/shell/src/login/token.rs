@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
+use chronik_model::IntoBTree;
 use chronik_security::sasl::{Credentials, LoginModule, Secret};
 use chronik_tls::{Http, read_trust_store, system_roots, without_password};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -73,7 +74,7 @@ impl Tokens {
         let owned = extensions.map(|(key, value)| (key.to_owned(), value.to_owned()));
         Ok(Self {
             source,
-            extensions: owned.collect(),
+            extensions: owned.into_btree(),
         })
     }
 

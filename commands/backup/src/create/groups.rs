@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::IntoBTree;
 use chronik_cli::CommandError;
 use chronik_cli::transfer::cluster::{Cluster, Owner};
 use chronik_cli::transfer::state::{Settings, SharePartition};
@@ -76,7 +77,7 @@ impl Groups {
 
     /// Adds what lies in the snapshot's partitions. A consumer of uncommitted records may be ahead of the stable end.
     pub(super) fn add_to(mut self, snapshot: &mut Snapshot) {
-        let topics: BTreeMap<_, _> = snapshot.topics.iter().map(|it| (&it.name, it)).collect();
+        let topics: BTreeMap<_, _> = snapshot.topics.iter().map(|it| (&it.name, it)).into_btree();
         let end = |topic: &String, index: i32| {
             let partitions = &topics.get(topic)?.partitions;
             Some(partitions.get(usize::try_from(index).ok()?)?.end)

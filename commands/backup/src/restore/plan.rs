@@ -8,7 +8,7 @@ use chronik_cli::transfer::cluster::Cluster;
 use chronik_cli::transfer::state::{CommittedOffset, Settings, SharePartition};
 use chronik_client::{ClientError, ClientResult};
 use chronik_mirror::document::matches;
-use chronik_model::{LeaderEpoch, TopicName};
+use chronik_model::{IntoBTree, LeaderEpoch, TopicName};
 use chronik_protocol::own::restore::{BeginRestore, Origin};
 
 use crate::args::RestoreOptions;
@@ -81,7 +81,7 @@ impl<'a> Plan<'a> {
 
     /// Whether the cluster has no topics but those of this restore.
     pub(super) fn is_alone(&self, cluster: &mut Cluster) -> Result<bool, CommandError> {
-        let ours: BTreeSet<_> = self.topics.iter().map(|it| &it.name).collect();
+        let ours: BTreeSet<_> = self.topics.iter().map(|it| &it.name).into_btree();
         let is_ours = |it: &chronik_client::Topic| it.internal || ours.contains(&it.name);
         Ok(cluster.topics()?.iter().all(is_ours))
     }
@@ -191,7 +191,7 @@ impl<'a> Plan<'a> {
         let is_named = |name: &str| patterns.iter().any(|it| matches(it, name));
         let is_wanted = |name: &str| patterns.is_empty() || is_named(name);
         let names = self.topics.iter().map(|it| (&it.source.name, &it.name));
-        let names: BTreeMap<_, _> = names.collect();
+        let names: BTreeMap<_, _> = names.into_btree();
         for group in snapshot.groups.iter().filter(|it| is_wanted(&it.name)) {
             let offsets = group.offsets.iter().filter_map(|it| {
                 let topic = names.get(&it.topic)?.to_string();

@@ -8,7 +8,7 @@ use chronik_cli::transfer::schema_ids::{self, present};
 use chronik_model::batch::{batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::schema_ids::{FLOOR_KEY, floor_of};
-use chronik_model::{Offset, TopicName};
+use chronik_model::{IntoBTree, Offset, TopicName};
 use chronik_protocol::own::registry::DEFAULT_TOPIC;
 use chronik_registry::Image;
 
@@ -104,7 +104,7 @@ fn sampled_ids(topic: &Topic, backup: &Backup) -> Option<BTreeSet<i32>> {
     let fields = all.map_while(Result::ok).flat_map(|it| [it.key, it.value]);
     let ids =
         fields.filter_map(|it| Some(i32::from_be_bytes(*it?.strip_prefix(&[0])?.first_chunk()?)));
-    Some(ids.filter(|id| *id > 0).collect())
+    Some(ids.filter(|id| *id > 0).into_btree())
 }
 
 fn named(ids: &BTreeSet<i32>) -> String {

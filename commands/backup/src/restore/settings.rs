@@ -4,6 +4,7 @@ use chronik_cli::CommandError;
 use chronik_cli::transfer::cluster::{Cluster, Owner};
 use chronik_cli::transfer::state::Settings;
 use chronik_client::now_ms;
+use chronik_model::IntoBTree;
 use chronik_model::schema_ids::FLOOR_KEY;
 
 use super::plan::{Plan, Planned};
@@ -50,7 +51,7 @@ pub(super) fn settle(
 ) -> Result<Vec<String>, CommandError> {
     let (name, options) = (&topic.name, plan.options);
     let (own, inherited) = cluster.settings(Owner::Topic(name))?;
-    let mut wanted: Settings = topic.begin.configs.iter().cloned().collect();
+    let mut wanted: Settings = topic.begin.configs.iter().cloned().into_btree();
     let mut notes = Vec::new();
     for (key, value) in &topic.source.inherited {
         let is_decided = wanted.contains_key(key) || options.unset.contains(key);

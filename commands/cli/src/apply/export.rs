@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
 use chronik_admin::acls::Acl;
 use chronik_client::{Client, ClientResult};
 use clap::Args;
@@ -30,7 +31,7 @@ pub(crate) fn export(args: &ExportArgs, client: &mut Client) -> ClientResult<Out
     let kinds = Kind::ALL
         .into_iter()
         .filter(|it| args.only.is_empty() || args.only.contains(it))
-        .collect();
+        .into_btree();
     let (json, lines) = file(&Current::read(client, &kinds, |_| true)?, &kinds);
     Ok(Output::new(json, lines))
 }
@@ -69,7 +70,7 @@ pub(super) fn file(current: &Current, kinds: &BTreeSet<Kind>) -> (Value, Vec<Str
 fn items(current: &Current, kind: Kind) -> Vec<Item> {
     match kind {
         Kind::Topics => Vec::from_iter(current.topics.iter().map(|(name, topic)| {
-            let config = Some(BTreeMap::from_iter(topic.settings())).filter(|it| !it.is_empty());
+            let config = Some(topic.settings().into_btree::<BTreeMap<_, _>>()).filter(|it| !it.is_empty());
             item(&[
                 ("name", json!(name.as_str())),
                 ("partitions", json!(topic.partitions)),

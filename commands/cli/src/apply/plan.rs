@@ -7,7 +7,7 @@ use chronik_admin::quotas::Entity;
 use chronik_admin::topics::NewTopic;
 use chronik_admin::users::{Credential, DEFAULT_ITERATIONS, MECHANISMS};
 use chronik_client::{ClientError, ClientResult, KeyValue, plain};
-use chronik_model::{ErrorCode, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, TopicName};
 
 use super::change::Change;
 use super::current::{Current, CurrentTopic};
@@ -205,7 +205,7 @@ impl Planner<'_> {
             let listed = user
                 .mechanisms
                 .clone()
-                .unwrap_or_else(|| usual.map(|it| (*it, None)).collect());
+                .unwrap_or_else(|| usual.map(|it| (*it, None)).into_btree());
             // A mechanism that stays gets the password too, or the old one would still work.
             let mut new = old.clone();
             for (mechanism, iterations) in &listed {
@@ -266,8 +266,7 @@ impl Planner<'_> {
 
     fn quotas(&mut self) {
         // An address has several spellings, and a change has to use the cluster's.
-        let known =
-            BTreeMap::from_iter(self.current.quotas.iter().map(|it| (it.0.canonical(), it)));
+        let known: BTreeMap<_, _> = self.current.quotas.iter().map(|it| (it.0.canonical(), it)).into_btree();
         for (entity, quota) in &self.wanted.quotas {
             let old = known.get(entity);
             let differing = quota
@@ -321,7 +320,7 @@ impl Planner<'_> {
         self.plan
             .changes
             .extend((!new.is_empty()).then_some(Change::CreateAcls(new)));
-        let principals = BTreeSet::from_iter(wanted.acls.keys().map(|it| &it.principal));
+        let principals: BTreeSet<_> = wanted.acls.keys().map(|it| &it.principal).into_btree();
         let deletes_all = self.args.delete_unlisted.contains(&Kind::Acls);
         let others = self.current.acls.iter().filter(|acl| {
             let user = acl.principal.strip_prefix("User:").unwrap_or_default();

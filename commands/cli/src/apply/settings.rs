@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::IntoBTree;
+
 /// Whether two texts mean the same. Brokers describe a value as they have parsed it, such as `0.5` for `0.50`.
 pub(super) fn is_same(one: &str, other: &str) -> bool {
     let (one, other) = (one.trim(), other.trim());
@@ -42,5 +44,5 @@ fn items(list: &str) -> BTreeSet<&str> {
     list.split(',')
         .map(str::trim)
         .filter(|it| !it.is_empty())
-        .collect()
+        .into_btree()
 }

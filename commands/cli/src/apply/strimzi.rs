@@ -5,6 +5,7 @@ use std::path::Path;
 use chronik_admin::acls::{Acl, CLUSTER_NAME, PERMISSIONS, RESOURCE_TYPES};
 use chronik_admin::quotas::Entity;
 use chronik_client::ClientResult;
+use chronik_model::IntoBTree;
 use chronik_model::spelling::resembles;
 
 use super::Kind;
@@ -148,7 +149,7 @@ fn user(metadata: &Node, spec: &Node, wanted: &mut Wanted) -> ClientResult<()> {
         name,
         WantedUser {
             at,
-            mechanisms: Some(mechanism.into_iter().collect()),
+            mechanisms: Some(mechanism.into_iter().into_btree()),
             password,
         },
     )

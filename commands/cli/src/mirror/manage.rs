@@ -10,7 +10,7 @@ use chronik_mirror::aside;
 use chronik_mirror::coordinator::Rules;
 use chronik_mirror::decision::Remedy;
 use chronik_mirror::document::{Document, Names, Source, matches};
-use chronik_model::TopicName;
+use chronik_model::{IntoBTree, TopicName};
 use chronik_protocol::own::mirror::{DocumentChange, Phase};
 use clap::Args;
 use serde_json::json;
@@ -149,7 +149,7 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> CommandResult {
         }
     }
     let chosen = names.filter(|it| document.topics.has_topic(it) && !it.ends_with(aside::SUFFIX));
-    let chosen = chosen.collect();
+    let chosen = chosen.into_btree();
     first_look((&mut admin, &mut there), args, &document, &chosen)
 }
 

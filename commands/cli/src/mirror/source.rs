@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use chronik_client::{EARLIEST, LATEST, LogMark};
 use chronik_mirror::check::{Group, Partition, Rules, Sample, Seen, Source, Topic, Unseen};
 use chronik_mirror::coordinator::INHERITED_KEYS;
-use chronik_model::{TopicId, TopicName};
+use chronik_model::{IntoBTree, TopicId, TopicName};
 
 use super::{seen, source_failure};
 use crate::error::CommandError;
@@ -26,7 +26,7 @@ pub(super) fn read(
     // Asked first, so that a topic that is created meanwhile is not taken for a hidden one.
     let sizes = seen(cluster.sizes());
     let mut listed = cluster.topics().map_err(source_failure)?;
-    let names: BTreeSet<_> = listed.iter().map(|it| it.name.to_string()).collect();
+    let names: BTreeSet<_> = listed.iter().map(|it| it.name.to_string()).into_btree();
     let with_logs = sizes.iter().flatten().map(|((name, _), _)| name);
     let chosen = selection.names();
     let moves = |name: &str| {
@@ -37,7 +37,7 @@ pub(super) fn read(
         }
     };
     let hidden = with_logs.filter(|it| !names.contains(*it) && !is_internal(it) && moves(it));
-    let hidden_topics: BTreeSet<_> = hidden.cloned().collect();
+    let hidden_topics: BTreeSet<_> = hidden.cloned().into_btree();
     listed.retain(|it| !it.internal && !it.name.is_internal());
     let all = listed.iter().map(|it| it.name.as_str());
     if let Some(pattern) = selection.unmatched(all.chain(hidden_topics.iter().map(String::as_str)))
@@ -156,7 +156,7 @@ fn groups(cluster: &mut Cluster, topics: &[Topic]) -> Seen<Vec<Group>> {
     // Only this list fails if a coordinator is missing.
     let listed = seen(cluster.all_groups())?;
     let mut known = cluster.committed_at_once(&listed);
-    let moved: BTreeSet<_> = topics.iter().map(|it| &it.name).collect();
+    let moved: BTreeSet<_> = topics.iter().map(|it| &it.name).into_btree();
     let groups = seen(cluster.group_kinds())?
         .into_iter()
         .map(|(name, kind)| {

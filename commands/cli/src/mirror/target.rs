@@ -2,7 +2,7 @@
 
 use chronik_client::{ClientError, ClientResult, is_transient};
 use chronik_mirror::check::{Target, Topic, Trial, settings_to_try};
-use chronik_model::{ErrorCode, LeaderEpoch};
+use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch};
 use chronik_protocol::own::restore::{BeginRestore, Origin};
 
 use super::{is_denial, seen};
@@ -16,7 +16,7 @@ pub(super) fn read(cluster: &mut Cluster, brokers: usize, moved: &[Topic]) -> Cl
     Ok(Target {
         brokers,
         trials: trials.collect::<ClientResult<_>>()?,
-        topics: topics.map(|it| it.name.to_string()).collect(),
+        topics: topics.map(|it| it.name.to_string()).into_btree(),
         free_bytes: seen(cluster.free_bytes()),
         broker: seen(cluster.broker_settings()),
         groups: seen(cluster.groups()),

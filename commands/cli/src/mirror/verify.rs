@@ -12,7 +12,7 @@ use chronik_mirror::aside;
 use chronik_mirror::document::Document;
 use chronik_mirror::verify::{Batch, Extent, Logs, Outcome, Side, Wish, compare};
 use chronik_model::batch::batches;
-use chronik_model::{TopicId, TopicName};
+use chronik_model::{IntoBTree, TopicId, TopicName};
 use chronik_protocol::own::mirror::{DescribedTopic, Mirrored, Phase};
 use clap::Args;
 use serde_json::json;
@@ -166,7 +166,7 @@ fn plan(
         let mirrored = it.mirrored.take().filter(|it| it.mirror == args.name)?;
         Some((it.name.clone(), (it, mirrored)))
     });
-    let mut copies: BTreeMap<_, _> = own.collect();
+    let mut copies: BTreeMap<_, _> = own.into_btree();
     let mut sources = clusters[0].topics().map_err(source_failure)?;
     let is_due = |it: &Topic| {
         let (name, is_internal) = (it.name.as_str(), it.internal || it.name.is_internal());

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use chronik_client::Retry;
+use chronik_model::IntoBTree;
 use chronik_model::config::TopicTiering;
 use chronik_model::tier::{Attach, AttachedTopic, CatalogTopic, Source};
 use clap::Args;
@@ -83,7 +84,7 @@ pub(super) fn run(args: &AttachArgs, globals: &GlobalArgs) -> CommandResult {
 }
 
 pub(super) fn is_tiered(topic: &CatalogTopic) -> bool {
-    TopicTiering::is_on(&topic.configs.iter().cloned().collect())
+    TopicTiering::is_on(&topic.configs.iter().cloned().into_btree())
 }
 
 /// Asks for a topic with the partitions and settings of `like`.

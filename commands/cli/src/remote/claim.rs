@@ -11,7 +11,7 @@ use std::time::Duration;
 use chronik_client::{Retry, plain, system};
 use chronik_model::rng::Rng;
 use chronik_model::tier::{CatalogToken, Catalogs, Recovery};
-use chronik_model::{calendar, mutant};
+use chronik_model::{IntoBTree, calendar, mutant};
 use chronik_protocol::own::remote::RemoteResponse;
 use chronik_tier::holes::Inventory;
 use chronik_tier::inspect;
@@ -241,7 +241,7 @@ fn has_later_uploads(
     while !tiers.catalogs.is_stopped && retry.again() {
         tiers = cluster.tiers()?;
     }
-    let roots = BTreeMap::from_iter(checked.iter().map(|it| (it.partition, it.head.root)));
+    let roots: BTreeMap<_, _> = checked.iter().map(|it| (it.partition, it.head.root)).into_btree();
     let all = tiers.topics.iter().flat_map(Tiered::committed_of);
     let later = Vec::from_iter(all.filter(|it| roots.get(&it.partition) != Some(&it.head.root)));
     let found = holes::inventories(bucket, &later)?;

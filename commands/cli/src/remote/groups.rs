@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
 use chronik_tier::catalog::{CommittedOffset, GroupOffsets};
 use chronik_tier::inspect;
 
@@ -104,7 +105,7 @@ fn cut(
         };
         Some((key.clone(), committed))
     });
-    kept.collect()
+    kept.into_btree()
 }
 
 #[cfg(test)]

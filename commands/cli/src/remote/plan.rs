@@ -7,7 +7,7 @@ use std::rc::Rc;
 use chronik_client::{LATEST, LogMark, Topic, plain};
 use chronik_model::batch::{BatchHeader, batches};
 use chronik_model::tier::{CatalogTopic, Head, Heads, Source};
-use chronik_model::{LeaderEpoch, Offset, TopicName, TopicPartition, calendar};
+use chronik_model::{IntoBTree, LeaderEpoch, Offset, TopicName, TopicPartition, calendar};
 use chronik_protocol::own::remote::RemoteResponse;
 use chronik_tier::catalog::{Catalog, Contents};
 use chronik_tier::ownership::OwnTopic;
@@ -266,7 +266,7 @@ pub(super) fn check_not_foreign(
     cluster_id: &str,
 ) -> Result<(), CommandError> {
     let present = cluster.topics()?;
-    let tiered = BTreeSet::from_iter(tiers.topics.iter().map(|it| it.id));
+    let tiered: BTreeSet<_> = tiers.topics.iter().map(|it| it.id).into_btree();
     let own = present.iter().map(|it| OwnTopic {
         name: it.name.as_str(),
         id: it.id,
@@ -301,7 +301,7 @@ fn check_own_heads(
         let replaced: BTreeSet<_> = theirs
             .flat_map(Tiered::all_of)
             .map(|it| it.partition)
-            .collect();
+            .into_btree();
         let mut is_lost = contents.deleted.0.contains(&topic.id);
         for (index, heads) in (0..).zip(&topic.partitions) {
             let partition = partition_of(topic.id, index);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use chronik_client::LogMark;
 use chronik_model::tier::ReturnStep;
-use chronik_model::{Offset, TopicName};
+use chronik_model::{IntoBTree, Offset, TopicName};
 use clap::Args;
 use serde_json::json;
 
@@ -59,7 +59,7 @@ pub(super) fn run(args: &TrimArgs, globals: &GlobalArgs) -> CommandResult {
             to_return.insert(&tiered.topic);
         }
     }
-    let topics = BTreeSet::from_iter(cuts.iter().map(|it| &it.0.topic));
+    let topics: BTreeSet<_> = cuts.iter().map(|it| &it.0.topic).into_btree();
     if !cuts.is_empty() && !args.accept_data_loss {
         return Err(Usage(format!(
             "{}. A compacted topic loses each key without a newer record. If a standby has them, promote it instead: below feature version 2 it would delete them too. A backup with --allow-missing saves the readable ones. To delete them, run `chronik remote trim {} --topic {} --accept-data-loss`",

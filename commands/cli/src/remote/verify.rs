@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use chronik_client::{ClientResult, parse_rate};
 use chronik_model::batch::batches;
-use chronik_model::{Offset, TopicPartition, calendar};
+use chronik_model::{IntoBTree, Offset, TopicPartition, calendar};
 use chronik_tier::catalog::Catalog;
 use chronik_tier::holes::read_to_hole;
 use chronik_tier::inspect;
@@ -153,7 +153,7 @@ pub(super) fn read_all(
         objects: each.iter().map(|it| it.objects).sum(),
         bytes: work.bytes(),
         compared: each.iter().map(|it| it.compared).sum(),
-        holes: each.iter().flat_map(|it| it.holes.clone()).collect(),
+        holes: each.iter().flat_map(|it| it.holes.clone()).into_btree(),
         faults: each.into_iter().flat_map(|it| it.faults).collect(),
     })
 }

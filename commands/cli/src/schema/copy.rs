@@ -8,6 +8,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use chronik_model::IntoBTree;
 use chronik_client::{Client, ClientError, ClientResult, Login, plain};
 use chronik_registry_client::{Registry, Session, Setting, Version, context_of, escaped};
 use serde::{Deserialize, Serialize};
@@ -76,7 +77,7 @@ impl Run<'_> {
             }
         }
         let versions = in_order(versions)?;
-        let subjects: BTreeSet<_> = versions.iter().map(|it| it.subject.as_str()).collect();
+        let subjects: BTreeSet<_> = versions.iter().map(|it| it.subject.as_str()).into_btree();
         let has_others = self
             .session
             .subjects(true)?
@@ -244,7 +245,7 @@ fn read_registry(
     let subjects = registry.through(&mut new_client()).subjects(true)?;
     let contexts = subjects.iter().map(|it| context_of(it).0);
     let contexts = contexts.filter(|it| !it.is_empty());
-    let mut scopes = BTreeSet::from_iter(contexts.map(|it| format!(":.{it}:")));
+    let mut scopes: BTreeSet<_> = contexts.map(|it| format!(":.{it}:")).into_btree();
     scopes.extend(subjects.iter().cloned().chain([String::new()]));
     let versions = read_each("subjects", &subjects, read_versions)?;
     let settings = read_each("configs", &Vec::from_iter(scopes), read_settings)?;
@@ -326,7 +327,7 @@ fn in_order(versions: Vec<Version>) -> ClientResult<Vec<Version>> {
     let mut waiting: BTreeMap<_, _> = versions
         .into_iter()
         .map(|it| ((it.subject.clone(), it.version), it))
-        .collect();
+        .into_btree();
     let mut ordered = Vec::new();
     while let Some(((subject, number), _)) = waiting.first_key_value() {
         let is_ready = |version: &Version| {

@@ -6,7 +6,7 @@ use chronik_model::mirror::{
     Phase, TopicChange,
 };
 use chronik_model::rng::Rng;
-use chronik_model::{
+use chronik_model::{IntoBTree, 
     ErrorCode, Form, LeaderEpoch, Offset, TopicId, TopicName, TopicPartition, mutant,
 };
 
@@ -158,7 +158,7 @@ impl Changes<'_> {
         if let Ok(name) = TopicName::new(&new.name) {
             check_not_internal(&name)?;
         }
-        if TopicTiering::is_on(&new.configs.iter().cloned().collect()) {
+        if TopicTiering::is_on(&new.configs.iter().cloned().into_btree()) {
             tiers::mirrored::check_level(self.context.image)?;
         }
         let configs = new.configs.iter().cloned();

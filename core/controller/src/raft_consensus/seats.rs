@@ -9,7 +9,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::NodeId;
+use chronik_model::{IntoBTree, NodeId};
 use raft::eraftpb::{self, ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use raft::{Progress, RawNode};
 
@@ -64,7 +64,7 @@ impl Seats {
 
     pub(super) fn install(&mut self, snapshot: &ConsensusSnapshot) {
         let list = members_of_snapshot(&snapshot.bytes).map(|list| (snapshot.index, list));
-        (self.lists, self.is_changed) = (list.into_iter().collect(), true);
+        (self.lists, self.is_changed) = (list.into_iter().into_btree(), true);
     }
 
     /// The entry takes the place of all from its index on.
@@ -93,7 +93,7 @@ impl Seats {
             .nodes()
             .iter()
             .map(|it| (id_of(it), it.directory))
-            .collect();
+            .into_btree();
         let is_fresh = |id: &u64| *id != node.raft.id && self.told.get(id) != wanted.get(id);
         let fresh: Vec<u64> = wanted.keys().copied().filter(is_fresh).collect();
         for id in &fresh {

@@ -6,7 +6,7 @@ use chronik_model::codec::own;
 use chronik_model::config::TopicTiering;
 use chronik_model::rng::Rng;
 use chronik_model::tier::{Attach, Attachment, Head};
-use chronik_model::{
+use chronik_model::{IntoBTree, 
     ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicName, TopicPartition, fields,
 };
 use imbl::OrdMap;
@@ -163,7 +163,7 @@ pub(super) fn attach(context: &Context<'_>, rng: &mut Rng, request: &Attach) -> 
     if TopicName::new(&request.source.name).is_err() {
         return invalid("the source has no valid name".to_owned());
     }
-    if TopicTiering::is_on(&request.configs.iter().cloned().collect()) {
+    if TopicTiering::is_on(&request.configs.iter().cloned().into_btree()) {
         return invalid("an attached topic is not tiered".to_owned());
     }
     let configs = request.configs.iter().cloned();

@@ -8,7 +8,7 @@ use chronik_model::rng::Rng;
 use chronik_model::tier::{
     CatalogPartitions, CatalogToken, CatalogTopic, Catalogs, Head, Heads, Recovery,
 };
-use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
 use super::TierRecord;
 use crate::configs::difference;
@@ -142,7 +142,7 @@ fn take_settings(
     draft: &mut Draft,
 ) -> Decided<()> {
     let (name, key) = (&topic.name, TopicTiering::KEY);
-    if !TopicTiering::is_on(&wanted.configs.iter().cloned().collect()) {
+    if !TopicTiering::is_on(&wanted.configs.iter().cloned().into_btree()) {
         // Its heads are empty, and would cut the log of a tiered topic.
         let has_heads = wanted.partitions.iter().any(|it| it.1.is_some());
         if has_heads && context.image.is_tiered(topic) {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronik_model::batch::ControlKind;
 use chronik_model::rng::Rng;
 use chronik_model::usage::{StateKind, StateUsage};
-use chronik_model::{ErrorCode, Mono, Now, ProducerId, mutant};
+use chronik_model::{IntoBTree, ErrorCode, Mono, Now, ProducerId, mutant};
 
 use super::classic::ClassicGroup;
 use super::config::GroupConfig;
@@ -154,7 +154,7 @@ impl Coordinator for GroupCoordinator {
 
     fn topics_deleted(&mut self, now: Now, names: Vec<String>) {
         self.groups.sweeps.push_back(Sweep::Topics {
-            deleted: names.into_iter().collect(),
+            deleted: names.into_iter().into_btree(),
             done: None,
         });
         self.timers.set(TimerKey::Sweep, now.mono);

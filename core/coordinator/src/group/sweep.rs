@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, TopicId};
+use chronik_model::{IntoBTree, ErrorCode, TopicId};
 
 use crate::group::offsets::record::OffsetValue;
 use crate::group::record::CoordinatorRecord;
@@ -224,7 +224,7 @@ impl Groups {
         let topics = self.offsets.of_group(group_id);
         let unread: BTreeMap<&str, bool> = (topics.iter().flat_map(|topics| topics.keys()))
             .map(|topic| (&**topic, !group.is_subscribed_to(topic)))
-            .collect();
+            .into_btree();
         self.tombstones_where(group_id, |topic, partition, value| {
             unread.get(topic).copied().unwrap_or_default()
                 && is_over(value)

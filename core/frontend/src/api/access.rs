@@ -9,7 +9,7 @@ use std::sync::Arc;
 use chronik_controller::{RequestError, TopicImage};
 use chronik_messages::Permissions;
 use chronik_messages::error_code::refusal;
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 use chronik_model::rights::Operation::{self, Alter, AlterConfigs, Create, CreateTokens, Delete};
 use chronik_model::rights::ResourceType;
 use chronik_protocol::{ApiKey, TopicRef};
@@ -202,7 +202,7 @@ pub(super) fn not_allowed(code: ErrorCode) -> RequestError {
 pub(super) fn forbidden_topics<T>(
     names: impl Iterator<Item = String>,
 ) -> impl Iterator<Item = (String, Result<T, RequestError>)> {
-    let names: BTreeSet<String> = names.collect();
+    let names: BTreeSet<String> = names.into_btree();
     let refused = |name| (name, Err(not_allowed(ErrorCode::TopicAuthorizationFailed)));
     names.into_iter().map(refused)
 }

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 use chronik_model::rights::ResourceType;
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{
@@ -171,7 +171,7 @@ fn altered_users(
     let deleted = asked.deletions.into_iter().map(|it| it.name);
     let users: BTreeSet<StrBytes> = deleted
         .chain(asked.upsertions.into_iter().map(|it| it.name))
-        .collect();
+        .into_btree();
     let results = users.into_iter();
     let results = results.map(|user| refused!(AlterUserScramCredentialsResult).with_user(user));
     wire::AlterUserScramCredentialsResponse::default().with_results(results.collect())

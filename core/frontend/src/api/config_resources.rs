@@ -15,7 +15,7 @@ use chronik_controller::{
 use chronik_messages::error_code::refusal;
 use chronik_messages::{LogLevel, LoggerChange, ROOT_LOGGER};
 use chronik_model::rights::Operation;
-use chronik_model::{ErrorCode, Form, NodeId, Principal, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, Form, NodeId, Principal, TopicName};
 use chronik_protocol::messages::StrBytes;
 use chronik_security::authorizer::Resource;
 
@@ -173,7 +173,7 @@ pub(super) fn alter(
                     None
                 }
             })?;
-            let results = results.into_iter().collect();
+            let results = results.into_iter().into_btree();
             let altered = parsed
                 .into_iter()
                 .map(|(resource_type, resource_name, resource)| {

@@ -15,7 +15,7 @@ use chronik_controller::{
 };
 use chronik_model::config::{DescribedConfig, describe_new_topic};
 use chronik_model::rights::Operation::{Create, DescribeConfigs};
-use chronik_model::{ErrorCode, NodeId, PartitionIndex};
+use chronik_model::{IntoBTree, ErrorCode, NodeId, PartitionIndex};
 use chronik_protocol::messages::create_topics_request::CreatableTopic;
 use chronik_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,
@@ -43,7 +43,7 @@ pub(super) fn handle(
     let overrides: BTreeMap<String, ConfigMap> = topics
         .iter()
         .map(|topic| (topic.name.clone(), overrides(topic)))
-        .collect();
+        .into_btree();
     let create = CreateTopics {
         topics,
         validate_only: body.validate_only,
@@ -102,7 +102,7 @@ fn overrides(topic: &NewTopic) -> ConfigMap {
         .configs
         .iter()
         .filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
-    set.collect()
+    set.into_btree()
 }
 
 fn topic_result(

@@ -24,7 +24,7 @@ use chronik_model::config::{
     describe_cluster_default, describe_group, describe_subscription, describe_topic,
 };
 use chronik_model::rights::Operation::DescribeConfigs;
-use chronik_model::{ErrorCode, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, TopicName};
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
@@ -95,7 +95,7 @@ fn counts(context: &Context<'_>, resource: &ConfigResource) -> Answer {
         .unwrap_or_default()
         .into_iter();
     let words = configs.map(|it| (it.name.into_owned(), it.key.counts.words().to_owned()));
-    Answer::Counts(words.collect())
+    Answer::Counts(words.into_btree())
 }
 
 /// What the client wants to see beside the values.
@@ -113,7 +113,7 @@ fn describe(
     let (kind, name) = (resource.resource_type, &resource.resource_name);
     let this_node = context.view.node_id;
     let keys = resource.configuration_keys.filter(|keys| !keys.is_empty());
-    let keys: Option<BTreeSet<_>> = keys.map(|keys| keys.into_iter().collect());
+    let keys: Option<BTreeSet<_>> = keys.map(|keys| keys.into_iter().into_btree());
     let is_wanted = |name: &str| {
         keys.as_ref()
             .is_none_or(|keys| keys.contains(name.as_bytes()))

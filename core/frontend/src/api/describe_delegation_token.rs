@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use chronik_controller::DelegationToken;
-use chronik_model::Principal;
+use chronik_model::{IntoBTree, Principal};
 use chronik_model::rights::Operation::{Describe, DescribeTokens};
 use chronik_model::rights::ResourceType;
 use chronik_protocol::messages::describe_delegation_token_response::{
@@ -29,7 +29,7 @@ pub(super) fn handle(
     let body: DescribeDelegationTokenRequest = decode(request)?;
     let wanted: Option<BTreeSet<(&str, &str)>> = body.owners.as_ref().map(|owners| {
         let owners = owners.iter();
-        (owners.map(|it| (it.principal_type.as_str(), it.principal_name.as_str()))).collect()
+        (owners.map(|it| (it.principal_type.as_str(), it.principal_name.as_str()))).into_btree()
     });
     let is_wanted = |token: &DelegationToken| {
         let mut named = principals(token).map(|it| (&*it.kind, &*it.name));

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use chronik_controller::TopicImage;
 use chronik_messages::{PartitionAnswer, PartitionOp, VolumeBytes};
-use chronik_model::{ErrorCode, PartitionIndex, TopicPartition};
+use chronik_model::{IntoBTree, ErrorCode, PartitionIndex, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,
@@ -106,7 +106,7 @@ fn hosted(
             let indexes = (0..).map(PartitionIndex).take(topic.partitions.len());
             indexes.filter_map(|index| here(topic, index))
         });
-        return all.collect();
+        return all.into_btree();
     };
     let mut found = BTreeSet::new();
     for asked in topics {

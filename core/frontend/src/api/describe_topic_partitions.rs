@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use chronik_controller::{PartitionImage, TopicImage};
 use chronik_messages::Permissions;
 use chronik_model::rights::Operation::Describe;
-use chronik_model::{ErrorCode, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, TopicName};
 use chronik_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };
@@ -71,10 +71,10 @@ impl Page {
         let names: BTreeSet<StrBytes> = if all {
             let topics = view.image.topics().map(|topic| text(topic.name.as_str()));
             let topics = topics.filter(|name| context.has(Describe, Resource::topic(name)));
-            topics.filter(|name| *name >= cursor_topic).collect()
+            topics.filter(|name| *name >= cursor_topic).into_btree()
         } else {
             let asked = body.topics.iter().map(|topic| topic.name.0.clone());
-            asked.filter(|name| *name >= cursor_topic).collect()
+            asked.filter(|name| *name >= cursor_topic).into_btree()
         };
         let is_lost = !all && body.cursor.is_some() && !names.contains(&cursor_topic);
         if is_lost {

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use bytes::{BufMut, Bytes};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_model::batch::partition_for_group;
-use chronik_model::{ErrorCode, NodeId, PartitionIndex};
+use chronik_model::{IntoBTree, ErrorCode, NodeId, PartitionIndex};
 use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::delete_groups::{DeleteResponse, MESSAGE_VERSION};
 use chronik_protocol::frame::{seal_frame, start_frame};
@@ -126,7 +126,7 @@ pub(super) fn owners<R: Entries>(incoming: Incoming<'_>) -> Planned {
     let reply = ReplyTo::new(incoming.request);
     let mut merged = R::read(reply, &incoming.refusal()?.slice(PREFIX_BYTES..))?;
     let owners = merged.owners(incoming.context.view);
-    let nodes = owners.iter().flatten().copied().collect();
+    let nodes = owners.iter().flatten().copied().into_btree();
     let merge = move |answers: Frames| {
         for (node, frame) in answers {
             let mut answer = R::read(reply, &frame)?;
@@ -149,7 +149,7 @@ pub(super) fn named_node(incoming: Incoming<'_>) -> Planned {
         Some((_, answer)) => with_prefix(answer),
         None => reply.encode(&DescribeConfigsResponse::default()),
     };
-    incoming.plan(named.into_iter().collect(), ANSWER_MS, Box::new(merge))
+    incoming.plan(named.into_iter().into_btree(), ANSWER_MS, Box::new(merge))
 }
 
 /// The node whose id is the first field of one of Chronik's own requests.
@@ -174,7 +174,7 @@ pub(super) fn all_coordinators<L: List>(incoming: Incoming<'_>) -> Planned {
     incoming.refusal()?;
     let topic = incoming.context.view.image.topic_by_name(L::TOPIC);
     let partitions = topic.into_iter().flat_map(|topic| &topic.partitions);
-    let nodes: BTreeSet<NodeId> = partitions.filter_map(|state| state.leader).collect();
+    let nodes: BTreeSet<NodeId> = partitions.filter_map(|state| state.leader).into_btree();
     let (reply, asked) = (ReplyTo::new(incoming.request), nodes.len());
     let merge = move |answers: Frames| {
         let mut all = L::default();
@@ -218,7 +218,7 @@ impl Incoming<'_> {
                 .first()
                 .map_or(Ok(refusal), |(_, answer)| with_prefix(answer))
         };
-        self.plan(owner.into_iter().collect(), wait_ms, Box::new(merge))
+        self.plan(owner.into_iter().into_btree(), wait_ms, Box::new(merge))
     }
 
     fn plan(&self, nodes: BTreeSet<NodeId>, wait_ms: i64, merge: Merge) -> Planned {

@@ -16,7 +16,7 @@ use chronik_coordinator::{
 use chronik_messages::PartitionAnswer;
 use chronik_model::codec::field::Field;
 use chronik_model::rights::Operation::{Alter, Describe};
-use chronik_model::{ErrorCode, Form};
+use chronik_model::{IntoBTree, ErrorCode, Form};
 use chronik_protocol::messages::GroupId;
 use chronik_protocol::own::handover::{
     CopiedOffset, GroupAction, GroupCopy, HandoverEntry, HandoverRequest, HandoverResponse,
@@ -56,7 +56,7 @@ pub(super) fn handle(
             topics,
             groups,
         } => {
-            let topics = Arc::new(topics.into_iter().collect());
+            let topics = Arc::new(topics.into_iter().into_btree());
             copy_groups(context, reply, &warrant(writer), &topics, groups)
         }
         HandoverStep::Producers { producers, .. } if mirror.is_empty() => {

@@ -13,7 +13,7 @@ use chronik_coordinator::{
 };
 use chronik_messages::{PartitionAnswer, TRANSACTIONS_TOPIC};
 use chronik_model::rights::Operation::Describe;
-use chronik_model::{ErrorCode, PartitionIndex, ProducerId};
+use chronik_model::{IntoBTree, ErrorCode, PartitionIndex, ProducerId};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, StrBytes};
 use chronik_protocol::wire::Writer;
@@ -72,8 +72,8 @@ fn state(name: &StrBytes) -> Option<TxnState> {
 fn filters(body: &ListTransactionsRequest) -> ListTransactions {
     let (names, ids) = (&body.state_filters, &body.producer_id_filters);
     ListTransactions {
-        states: (!names.is_empty()).then(|| names.iter().filter_map(state).collect()),
-        producer_ids: ids.iter().map(|id| ProducerId(id.0)).collect(),
+        states: (!names.is_empty()).then(|| names.iter().filter_map(state).into_btree()),
+        producer_ids: ids.iter().map(|id| ProducerId(id.0)).into_btree(),
         older_than_ms: Some(body.duration_filter).filter(|ms| *ms >= 0),
     }
 }

@@ -23,7 +23,7 @@ use chronik_controller::{
 };
 use chronik_messages::Permissions;
 use chronik_model::rights::Operation::{Create, Describe};
-use chronik_model::{ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
+use chronik_model::{IntoBTree, ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
 use chronik_protocol::messages::metadata_response::{
@@ -101,7 +101,7 @@ fn refused(
     let refused = created
         .into_iter()
         .filter_map(|(name, result)| Some((name, result.err()?.code)));
-    Ok(refused.collect())
+    Ok(refused.into_btree())
 }
 
 /// What a client wants to know.

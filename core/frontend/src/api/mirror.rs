@@ -11,7 +11,7 @@ use chronik_controller::{ControllerRequest, Mirror, RequestError, TopicImage};
 use chronik_messages::{PartitionAnswer, PartitionOp};
 use chronik_model::batch::BatchHeader;
 use chronik_model::rights::Operation::{Alter, Describe};
-use chronik_model::{ErrorCode, LeaderEpoch, TopicPartition};
+use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::own::mirror::{
     Append, DescribedMirror, DescribedTopic, Field, MAX_PROGRESS_BYTES, MirrorChange,
@@ -69,7 +69,7 @@ fn answer(
 
 fn described(context: &Context<'_>, names: &[String]) -> MirrorResponse {
     let (image, addresses) = (&context.view.image, context.addresses());
-    let names: BTreeSet<&str> = names.iter().map(String::as_str).collect();
+    let names: BTreeSet<&str> = names.iter().map(String::as_str).into_btree();
     let is_wanted = |topic: &TopicImage| {
         topic.mirrored.is_some() || topic.is_fenced || names.contains(topic.name.as_str())
     };

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::IntoBTree;
+
 use super::broker_keys::broker_key_or_other;
 use super::layers::lookup;
 use super::topic_config::effective;
@@ -95,7 +97,7 @@ pub fn describe_broker(layers: &Layers<'_>) -> Vec<DescribedConfig> {
         .chain(process_keys().filter(is_of_start))
         .map(|key| (Cow::Borrowed(key.name), key));
     let set = layers.sources().into_iter().flat_map(|(map, _)| map.keys());
-    let prefixed: BTreeSet<&String> = set.collect();
+    let prefixed: BTreeSet<&String> = set.into_btree();
     let prefixed = prefixed.into_iter().filter_map(|name| {
         let of_process = process_key(name).filter(is_of_start);
         let key = of_process.unwrap_or_else(|| broker_key_or_other(name));

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use crate::IntoBTree;
+
 use super::key::{ANY, Validator, at_least, config_keys};
 use super::topic_config::effective;
 use super::{ConfigError, ConfigKey, Layers, broker_key, validate};
@@ -172,7 +174,7 @@ const BOUNDS: &[(&str, &str, &str)] = &[
 ];
 
 static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> =
-    LazyLock::new(|| KEYS.iter().map(|key| (key.name, key)).collect());
+    LazyLock::new(|| KEYS.iter().map(|key| (key.name, key)).into_btree());
 
 const ISOLATION_LEVELS: &[&str] = &["read_committed", "read_uncommitted"];
 

@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::IntoBTree;
+
 use super::validate::{list_items, validate};
 use super::{
     ConfigKey, Layers, SchemaDecode, SchemaValidation, TopicTable, TopicTiering, topic_key,
@@ -195,7 +197,7 @@ impl Topic<'_> {
     }
 
     pub(super) fn items(&self, name: &str) -> BTreeSet<String> {
-        list_items(&self.text(name)).map(str::to_owned).collect()
+        list_items(&self.text(name)).map(str::to_owned).into_btree()
     }
 
     pub(super) fn is_on(&self, name: &str) -> bool {

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use crate::IntoBTree;
+
 use super::ConfigKey;
 use super::key::{
     ANY, CLEANUP_POLICIES, COMPRESSION_TYPES, GZIP_LEVELS, LZ4_LEVELS, MIN_SEGMENT_BYTES,
@@ -22,7 +24,7 @@ pub fn topic_keys() -> impl Iterator<Item = &'static ConfigKey> {
 }
 
 static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> =
-    LazyLock::new(|| TOPIC.iter().map(|key| (key.name, key)).collect());
+    LazyLock::new(|| TOPIC.iter().map(|key| (key.name, key)).into_btree());
 
 config_keys! { TOPIC:
     "chronik.schema.decode" String ["auto"] Validator::OneOfIgnoreCase(&["auto", "true", "false"]), PerTopic Honoured

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{CatalogToken, Head};
 use crate::codec::own;
 use crate::config::TopicTiering;
-use crate::{LeaderEpoch, PartitionIndex, TopicId, TopicName, fields};
+use crate::{IntoBTree, LeaderEpoch, PartitionIndex, TopicId, TopicName, fields};
 
 /// A topic in a catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,7 +65,7 @@ impl CatalogTopic {
     /// new id: clients and mirrors must not take its records for those that they have seen.
     #[must_use]
     pub fn recovered_id(&self) -> TopicId {
-        let is_kept = TopicTiering::is_on(&self.configs.iter().cloned().collect())
+        let is_kept = TopicTiering::is_on(&self.configs.iter().cloned().into_btree())
             || self.partitions.iter().any(|it| it.1.is_some())
             || TopicName::new(&self.name).is_ok_and(|it| it.is_internal());
         if is_kept {

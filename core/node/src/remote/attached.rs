@@ -8,7 +8,7 @@ use chronik_messages::ClusterView;
 use chronik_model::config::TopicTiering;
 use chronik_model::ids::base_url_decode_16;
 use chronik_model::tier::{Attachment, Head};
-use chronik_model::{LeaderEpoch, Mono, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_model::{IntoBTree, LeaderEpoch, Mono, Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_tier::catalog::Catalog;
 use chronik_tier::{Failure, Input, Job, inspect, name};
 
@@ -146,7 +146,7 @@ fn changes(view: &ClusterView, id: TopicId, catalog: &Catalog, is_newest: bool) 
     };
     let mut topics = catalog.contents.topics.0.iter();
     let source = topics.find(|it| it.id == attachment.source.topic_id);
-    let source = source.filter(|it| TopicTiering::is_on(&it.configs.iter().cloned().collect()));
+    let source = source.filter(|it| TopicTiering::is_on(&it.configs.iter().cloned().into_btree()));
     let theirs = source.map_or(&[][..], |it| &it.partitions);
     let count = theirs.len().max(topic.partitions.len());
     let heads = (0..count).zip(0..).filter_map(|(at, index)| {

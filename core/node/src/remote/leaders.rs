@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_controller::TierRequest;
 use chronik_messages::{ClusterView, Leadership, TierInput};
 use chronik_model::tier::{Heads, Refusal};
-use chronik_model::{LeaderEpoch, Mono, TopicId, TopicPartition};
+use chronik_model::{IntoBTree, LeaderEpoch, Mono, TopicId, TopicPartition};
 use chronik_status::{BadObject, MOST_NAMED, RemoteStatus, RemoteTopic};
 use chronik_tier::ask::{Ask, Reply};
 use chronik_tier::round::{Facts, Leader, Local, Report, Round, Settings};
@@ -94,7 +94,7 @@ impl Leaders {
         let view = cx.view;
         let heads = view.image.all_heads();
         let found = heads.filter_map(|(partition, _)| leftover(view, partition));
-        let found: BTreeSet<_> = found.collect();
+        let found: BTreeSet<_> = found.into_btree();
         let known = self.all.iter().filter(|(_, led)| led.is_leftover);
         let known = known.map(|(partition, led)| (*partition, led.epoch));
         for (partition, epoch) in Vec::from_iter(known) {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use chronik_messages::{ShardId, Stock, TierInput};
-use chronik_model::{Mono, TopicId};
+use chronik_model::{IntoBTree, Mono, TopicId};
 use chronik_status::{MOST_NAMED, RemoteStatus, RemoteTopic};
 use chronik_tier::replica::{Space, yield_ms};
 
@@ -43,7 +43,7 @@ impl Stocks {
                 SHORTEST
             };
             self.due = Some(cx.now.mono + cx.interval().clamp(SHORTEST, longest));
-            self.awaited = (0..cx.shared.config.shard_count).map(ShardId).collect();
+            self.awaited = (0..cx.shared.config.shard_count).map(ShardId).into_btree();
             cx.tell_shards(|| TierInput::TakeStock);
         }
     }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::IntoBTree;
+
 use super::{LoginModule, Refusal, Secret};
 
 /// The users of one listener, with their passwords.
@@ -15,7 +17,7 @@ impl PlainUsers {
         let users = module.options.iter().filter_map(|(key, password)| {
             Some((key.strip_prefix("user_")?.to_owned(), Secret::new(password)))
         });
-        Self(users.collect())
+        Self(users.into_btree())
     }
 
     /// Whether nobody can log in.

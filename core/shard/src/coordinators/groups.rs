@@ -10,7 +10,7 @@ use std::sync::Arc;
 use chronik_controller::MetadataDelta;
 use chronik_coordinator::{Coordinator, GroupConfig, GroupCoordinator, GroupRequest};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC};
-use chronik_model::Now;
+use chronik_model::{IntoBTree, Now};
 use chronik_model::config::{ConsumerTimes, StreamsSettings};
 use chronik_storage::LogSlot;
 
@@ -112,18 +112,18 @@ fn config(view: &ClusterView) -> GroupConfig {
         offsets_retention_ms: groups.offsets_retention_ms,
         offsets_retention_check_interval_ms: groups.offsets_retention_check_interval_ms,
         consumer_times: groups.consumer_times,
-        own_times: Arc::new(own_times.collect()),
+        own_times: Arc::new(own_times.into_btree()),
         consumer_max_size: groups.consumer_max_size,
         consumer_assignors: groups.consumer_assignors.clone(),
         allow_upgrade: groups.consumer_migration.allows_upgrade(),
         allow_downgrade: groups.consumer_migration.allows_downgrade(),
         regex_refresh_interval_ms: groups.consumer_regex_refresh_interval_ms,
         share_times: shares.defaults.times,
-        own_share_times: Arc::new(own_share_times.collect()),
+        own_share_times: Arc::new(own_share_times.into_btree()),
         share_max_size: shares.max_size,
         share_wait_ms: shares.write_timeout_ms,
         streams: groups.streams,
-        own_streams: Arc::new(own_streams.collect()),
+        own_streams: Arc::new(own_streams.into_btree()),
         streams_max_size: groups.streams_max_size,
         max_batch_bytes: GroupCoordinator::max_batch_bytes(view),
     }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use chronik_coordinator::{Markers, TxnPartition};
 use chronik_messages::{Asker, CallKind, ClusterView, SentMarker, ShardCall};
 use chronik_model::batch::{ControlKind, Marker};
-use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now};
+use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, Mono, Now};
 use chronik_protocol::calls;
 use chronik_protocol::markers::{AddressedMarker, Dispatch};
 
@@ -92,7 +92,7 @@ impl Deliveries {
             coordinator_epoch,
             transaction_version: markers.transaction_version,
         };
-        let left: BTreeSet<_> = markers.partitions.into_iter().collect();
+        let left: BTreeSet<_> = markers.partitions.into_iter().into_btree();
         for partition in &left {
             self.tries.begin((job, partition.clone()));
         }

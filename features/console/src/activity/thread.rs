@@ -9,7 +9,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use chronik_http::{Node, Reach};
-use chronik_model::{Mono, NodeId};
+use chronik_model::{IntoBTree, Mono, NodeId};
 use chronik_node::ShardGauges;
 use chronik_runtime::sync::lock;
 use chronik_status::LOOK_INTERVAL;
@@ -106,7 +106,7 @@ impl Activity {
         let ids = || view.image.brokers().map(|it| it.node_id);
         let is_asked = |id: &NodeId| *id == self.node.id() || view.image.live_epoch(*id).is_some();
         let asked = ids().filter(is_asked);
-        let mut by_node = BTreeMap::from_iter(asked.map(|id| (id.0, ActivityAnswer::default())));
+        let mut by_node: BTreeMap<_, _> = asked.map(|id| (id.0, ActivityAnswer::default())).into_btree();
         for part in question.parts() {
             let mut told = self.ask_once(part, by_node.keys().copied().map(NodeId));
             by_node.retain(|id, whole| {
@@ -298,7 +298,7 @@ impl Sampler<'_> {
             wall_ms: now.wall_ms,
             quiet_ms: ms(stirred.unwrap_or(now.mono)) - ms(Mono(0) + LOOK_INTERVAL),
             topics,
-            groups: groups.collect(),
+            groups: groups.into_btree(),
         });
         self.sampled = Some(now.mono);
     }

@@ -1,5 +1,6 @@
 //! Quotas of users, client ids and addresses.
 
+use chronik_model::IntoBTree;
 use chronik_admin::quotas::{self, Entity, Quota};
 use chronik_client::shape::Shape::{List, OrNull, Table, Text};
 use chronik_client::shape::{Described, Field};
@@ -71,7 +72,7 @@ fn change(call: &mut Call<'_>) -> Result<Value, Problem> {
     let entity = Entity(
         parts
             .map(|(kind, name)| (kind.clone(), name.as_str().map(str::to_owned)))
-            .collect(),
+            .into_btree(),
     );
     if entity.0.is_empty()
         || entity

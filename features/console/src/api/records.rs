@@ -12,7 +12,7 @@ use chronik_client::{
     Client, NewRecord, WriteOptions, Writer, now_ms, parse_partition, record_json,
 };
 use chronik_http::{Need, Problem, Visit};
-use chronik_model::{Offset, PartitionIndex, TopicName};
+use chronik_model::{IntoBTree, Offset, PartitionIndex, TopicName};
 use chronik_registry_client::Part;
 use chronik_search::{
     Coverage, Covered, Cursor, Logs, Operator, Order, QueryError, Step, Syntax, Topic, Walk,
@@ -234,7 +234,7 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let indexes = (0..).map(PartitionIndex).take(topics[0].partitions);
     let known = indexes.zip(call.input.list("after"));
     let known = known.filter_map(|(index, end)| Some((index, Offset(end.as_i64()?))));
-    let known: BTreeMap<_, _> = known.collect();
+    let known: BTreeMap<_, _> = known.into_btree();
     let mut logs = logs.after(known.clone());
     let (found, walk) = fill(cursor, &call.input, &mut logs, call.visit)?;
     let end = |it: &Covered| {

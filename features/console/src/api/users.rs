@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::IntoBTree;
 use chronik_admin::users::{self, MECHANISMS, Salting};
 use chronik_client::shape::Field;
 use chronik_client::shape::Shape::{Integer, List, Object, Table, Text, Word};
@@ -94,7 +95,7 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
     all.retain(|it| it.user.to_lowercase().contains(&part));
     let users = all.chunk_by(|a, b| a.user == b.user).filter_map(|own| {
         let mechanisms: BTreeMap<_, _> =
-            own.iter().map(|it| (it.mechanism, it.iterations)).collect();
+            own.iter().map(|it| (it.mechanism, it.iterations)).into_btree();
         Some(json!({ "user": own.first()?.user, "mechanisms": mechanisms }))
     });
     let (items, page) = call.input.page(users.collect());

@@ -28,7 +28,7 @@ use chronik_client_core::calls::{PartitionName, Topic};
 use chronik_executor::Task;
 use chronik_messages::ClusterView;
 use chronik_model::mirror::Phase;
-use chronik_model::{ErrorCode, Mono, NodeId, TopicId, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, Mono, NodeId, TopicId, TopicName};
 
 use self::part::{Hold, Part, Stage, Turn};
 use crate::document::Document;
@@ -202,13 +202,13 @@ impl Copier {
                     Stage::Paused | Stage::Placed(_) | Stage::Flowing(_) | Stage::Cutting(_) => {}
                 }
             }
-            let names: BTreeSet<_> = due.iter().map(|(key, _)| key.0.clone()).collect();
+            let names: BTreeSet<_> = due.iter().map(|(key, _)| key.0.clone()).into_btree();
             if names.is_empty() {
                 continue;
             }
             let topics = self.source.topics(Some(&Vec::from_iter(names))).await;
             let by_name =
-                |all: Vec<Topic>| all.into_iter().map(|it| (it.name.clone(), it)).collect();
+                |all: Vec<Topic>| all.into_iter().map(|it| (it.name.clone(), it)).into_btree();
             let topics: Result<BTreeMap<TopicName, Topic>, Failure> = topics.map(by_name);
             for (key, turn) in due {
                 self.change(&key, turn, |part| {

@@ -11,7 +11,7 @@ pub(crate) mod source;
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::mirror::Phase;
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Standing, Warrant};
 
 pub use self::follower::follow;
@@ -42,8 +42,8 @@ type Ends = BTreeMap<(TopicName, PartitionIndex), Offset>;
 pub async fn readers(cluster: &Cluster, topics: &[TopicName]) -> Result<Vec<String>, String> {
     let mut listed = source::all_groups(cluster).await?;
     listed.retain(|_, group| group.has_members);
-    let topics = topics.iter().map(TopicName::as_str).collect();
-    let asked = listed.keys().cloned().collect();
+    let topics = topics.iter().map(TopicName::as_str).into_btree();
+    let asked = listed.keys().cloned().into_btree();
     let sharers = source::sharers(cluster, &listed, &topics).await;
     let mut readers = sharers.map_err(|failure| failure.to_string())?;
     for (group, offsets) in source::offsets(cluster, &listed, asked, &topics, false).await {
@@ -67,8 +67,8 @@ pub async fn committed(
     is_last: bool,
 ) -> Result<BTreeMap<String, Vec<CopiedOffset>>, String> {
     let listed = source::all_groups(cluster).await?;
-    let topics = topics.iter().map(TopicName::as_str).collect();
-    let asked = listed.keys().filter(|it| is_chosen(it)).cloned().collect();
+    let topics = topics.iter().map(TopicName::as_str).into_btree();
+    let asked = listed.keys().filter(|it| is_chosen(it)).cloned().into_btree();
     let mut found = BTreeMap::new();
     for (group, offsets) in source::offsets(cluster, &listed, asked, &topics, is_last).await {
         match offsets {
@@ -107,14 +107,14 @@ pub async fn finish(
     let scope = Scope::of(handle, name, Phase::Sealed);
     let mut scope =
         scope.ok_or_else(|| Failure::Lost(format!("mirror {name} has no sealed topic")))?;
-    let topics = BTreeSet::from_iter(topics);
+    let topics: BTreeSet<_> = topics.into_btree();
     scope.topics.retain(|topic, _| topics.contains(topic));
     let held = list(here, name).await?;
     let held = held.into_iter().filter(|it| is_held(it.standing));
-    let held: BTreeSet<String> = held.map(|it| it.name).collect();
+    let held: BTreeSet<String> = held.map(|it| it.name).into_btree();
     let listed = source::all_groups(source).await?;
     let chosen = listed.keys().filter(|it| scope.document.groups.has(it));
-    let asked = chosen.chain(&held).cloned().collect();
+    let asked = chosen.chain(&held).cloned().into_btree();
     let as_of_ms = handle.now().wall_ms;
     let mut copies = Vec::new();
     for (group, offsets) in source::offsets(source, &listed, asked, &scope.names(), true).await {
@@ -161,7 +161,7 @@ impl Scope {
     }
 
     fn names(&self) -> BTreeSet<&str> {
-        self.topics.keys().map(TopicName::as_str).collect()
+        self.topics.keys().map(TopicName::as_str).into_btree()
     }
 }
 

@@ -16,7 +16,7 @@ use chronik_client_core::calls::{self, TransactionState};
 use chronik_client_core::{Answer, Backoff, Call};
 use chronik_executor::join_all;
 use chronik_messages::TRANSACTIONS_TOPIC;
-use chronik_model::{ErrorCode, NodeId, ProducerEpoch, ProducerId, mutant};
+use chronik_model::{IntoBTree, ErrorCode, NodeId, ProducerEpoch, ProducerId, mutant};
 use chronik_protocol::own::handover::{ProducerCopy, Standing, Warrant};
 
 use self::changes::Changes;
@@ -162,7 +162,7 @@ impl Import<'_> {
             recent.len() <= RECENT_IDS,
             "few idle ids wait for the fence"
         );
-        let ids = recent.into_keys().map(|it| it.1).chain(later).collect();
+        let ids = recent.into_keys().map(|it| it.1).chain(later).into_btree();
         Ok(Some(Rest { ids, changes }))
     }
 

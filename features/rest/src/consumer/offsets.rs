@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_client::calls::{self, CommittedOffset, GroupOffsets, PartitionName};
 use chronik_client::{Client, OrRefused, call_coordinator};
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, Offset, PartitionIndex, TopicName};
 use chronik_runtime::sync::lock;
 
 use super::Instance;
@@ -35,7 +35,7 @@ pub(super) fn committed(
         let place = (topic, PartitionIndex(it.partition));
         Some((place, (Offset(it.offset), it.metadata)))
     });
-    Ok(offsets.collect())
+    Ok(offsets.into_btree())
 }
 
 impl Instance {
@@ -82,7 +82,7 @@ impl Instance {
             let state = lock(&self.state);
             let ahead = state.uncommitted();
             let offsets = ahead.map(|(place, next)| (place.clone(), (next, String::new())));
-            let (offsets, member) = (offsets.collect(), state.member.clone());
+            let (offsets, member) = (offsets.into_btree(), state.member.clone());
             drop(state);
             drop(self.commit(client, member, &offsets));
         }

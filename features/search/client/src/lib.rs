@@ -9,7 +9,7 @@ use chronik_client::{
     Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, Isolation, LATEST, LogMark,
     Reader, Retry, Target, is_transient,
 };
-use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::MetadataRequest;
 use chronik_protocol::own::OwnRequest;
@@ -178,7 +178,7 @@ impl<'a> ClusterLogs<'a> {
         let mut found: BTreeMap<_, _> = partitions
             .iter()
             .map(|it| (*it, unanswered.clone()))
-            .collect();
+            .into_btree();
         let is_open = |it: &Result<Offset, Trouble>| matches!(it, Err(Trouble::Passing(_)));
         self.begin_attempts();
         loop {
@@ -262,7 +262,7 @@ impl Logs for ClusterLogs<'_> {
             nodes: answer.brokers.len(),
             ..Health::default()
         };
-        let names: BTreeSet<_> = topics.iter().map(|it| it.name.as_str()).collect();
+        let names: BTreeSet<_> = topics.iter().map(|it| it.name.as_str()).into_btree();
         let meant = (answer.topics.iter()).filter(|it| {
             it.name
                 .as_ref()

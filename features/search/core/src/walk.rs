@@ -16,7 +16,7 @@ use std::ops::Range;
 
 use chronik_model::batch::{OwnedRecord, RecordView};
 use chronik_model::compression::Decompressor;
-use chronik_model::{Offset, PartitionIndex, TopicId, TopicName};
+use chronik_model::{IntoBTree, Offset, PartitionIndex, TopicId, TopicName};
 
 use crate::cursor::{Cursor, Order, Place};
 use crate::decoding::{Decoded, Decoding, MAX_HELD_BYTES, Opened, Part};
@@ -141,7 +141,7 @@ impl Walk {
         let turns: BinaryHeap<_> = open.map(|it| (i64::MAX, false, Reverse(it.0))).collect();
         let decoding = |name: &TopicName| (name.clone(), Decoding::new(name.clone()));
         Ok(Self {
-            decodings: cursor.topics.iter().map(|it| decoding(&it.name)).collect(),
+            decodings: cursor.topics.iter().map(|it| decoding(&it.name)).into_btree(),
             share_bytes: HELD_BYTES / turns.len().max(1),
             plan: Plan::of(&cursor.query, cursor.doubts.is_empty()),
             cursor,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
 use chronik_model::checksum::crc32c;
 use chronik_table::iceberg::{DataFile, Field, FileContent};
 use chronik_table::{Change, FileName, Keys, Merge, Storage, Table, TableError, TableResult};
@@ -110,10 +111,8 @@ impl Stored<'_> {
             .saturating_sub(self.table.progress().rejected_records);
         share.hold_keys(keyed_rows.try_into().unwrap_or(usize::MAX))?;
         let data = self.table.files().filter(|it| it.is_data());
-        let mut deleted = BTreeMap::from_iter(
-            data.clone()
-                .map(|it| (it.file_path.as_bytes(), BTreeSet::new())),
-        );
+        let mut deleted: BTreeMap<_, _> = data.clone()
+                .map(|it| (it.file_path.as_bytes(), BTreeSet::new())).into_btree();
         for file in self.table.files().filter(|it| !it.is_data()) {
             let [location, position] = Field::of_position_deletes().map(|it| it.id);
             let unusable = |why| TableError::unusable(&file.file_path, why);

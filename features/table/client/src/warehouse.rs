@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 
 use bytes::Bytes;
 use chronik_client::system;
+use chronik_model::IntoBTree;
 use chronik_model::config::{process_key, validate};
 use chronik_objects::{Spooled, Store};
 use chronik_table::{
@@ -82,7 +83,7 @@ impl Warehouse {
                 settings.get(key)?.to_owned(),
             ))
         };
-        of_store.storage = STORAGE_KEYS.into_iter().filter_map(value).collect();
+        of_store.storage = STORAGE_KEYS.into_iter().filter_map(value).into_btree();
         let in_url = |why| format!("{}: {why}", Self::URL);
         Ok(Self {
             url: uri(url).map_err(in_url)?,

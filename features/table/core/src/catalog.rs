@@ -5,6 +5,8 @@ use std::fmt::Debug;
 
 use serde::{Deserialize, Serialize};
 
+use chronik_model::IntoBTree;
+
 use crate::iceberg::{Metadata, NewTable, Update};
 use crate::{Storage, TableError, TableResult, without_scheme};
 
@@ -75,7 +77,7 @@ impl<'a> FolderCatalog<'a> {
                 "another engine compresses its metadata",
             ));
         }
-        Ok(names.iter().filter_map(|it| number_of(it)).collect())
+        Ok(names.iter().filter_map(|it| number_of(it)).into_btree())
     }
 
     fn version(&self, number: u64) -> TableResult<Option<Version>> {

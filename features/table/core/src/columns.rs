@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
 use chronik_schema::{Member, ValueType};
 
 use crate::TableResult;
@@ -129,7 +130,7 @@ impl Columns {
         } else if let ValueType::Choice(branches) = value {
             members = branches.iter().map(|it| &it.1).collect();
             places = self.place(fields, &members, kept);
-            bound.branches = branches.iter().map(|it| it.0).zip(places.clone()).collect();
+            bound.branches = branches.iter().map(|it| it.0).zip(places.clone()).into_btree();
         } else {
             unreachable!("only records and choices fit a struct");
         }
@@ -188,7 +189,7 @@ impl Columns {
             }
         }
         // Most engines ignore case.
-        let mut names = BTreeSet::from_iter(fields.iter().map(|it| it.name.to_lowercase()));
+        let mut names: BTreeSet<_> = fields.iter().map(|it| it.name.to_lowercase()).into_btree();
         names.extend(RESERVED.map(str::to_owned));
         let mut add = |member: &Member| {
             let place =

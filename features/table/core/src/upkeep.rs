@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use chronik_model::IntoBTree;
+
 use crate::iceberg::{DataFile, Manifests, Snapshot};
 use crate::storage::base_name;
 use crate::{Change, FileName, Keys, Table, TableResult, day_of};
@@ -72,12 +74,10 @@ impl Table<'_> {
             return None;
         }
         let deletes = self.files().filter(|it| !it.is_data());
-        let barred_days = BTreeSet::from_iter(
-            deletes
+        let barred_days: BTreeSet<_> = deletes
                 .clone()
                 .filter(|_| keys.is_none())
-                .map(DataFile::day),
-        );
+                .map(DataFile::day).into_btree();
 
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for file in self
@@ -168,7 +168,7 @@ impl Table<'_> {
             unused: paths
                 .into_iter()
                 .map(|it| (base_name(&it).to_owned(), it))
-                .collect(),
+                .into_btree(),
             snapshots: self.metadata().snapshots().to_vec(),
             manifests: self.manifests.clone(),
         });
@@ -187,7 +187,7 @@ impl Table<'_> {
     fn end_scan(&self, scan: Scan) -> TableResult<Vec<String>> {
         let unused = Unused {
             listed_ms: scan.began_ms,
-            paths: scan.unused.into_values().collect(),
+            paths: scan.unused.into_values().into_btree(),
         };
         self.storage.put(
             &self.location_of(UNUSED),

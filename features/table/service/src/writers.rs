@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_client::Login;
 use chronik_http::Node;
 use chronik_model::config::{SchemaDecode, TopicConfig, TopicTable};
-use chronik_model::{PartitionIndex, Principal, TopicId, TopicName};
+use chronik_model::{IntoBTree, PartitionIndex, Principal, TopicId, TopicName};
 use chronik_node::{Client, ClusterView};
 use chronik_registry_client::Registry;
 use chronik_runtime::sync::lock;
@@ -197,7 +197,7 @@ fn jobs(view: &ClusterView) -> BTreeMap<TopicId, Job> {
         .iter()
         .filter(|it| it.1.table.is_enabled)
         .filter_map(job)
-        .collect()
+        .into_btree()
 }
 
 /// How long the topic keeps records, or tombstones if that is shorter.

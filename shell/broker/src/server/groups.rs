@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_metrics::{GroupLag, GroupOffset, GroupSample, GroupStats, Reach};
-use chronik_model::{PartitionIndex, TopicId, TopicPartition};
+use chronik_model::{IntoBTree, PartitionIndex, TopicId, TopicPartition};
 use chronik_node::{
     ClusterView, CommittedOffset, GroupCursor, GroupStatus, Shard, ShareCursor, ShareStatus,
 };
@@ -46,7 +46,7 @@ impl GroupStats for Groups {
         let committed = groups.iter().flat_map(|it| &it.offsets);
         let committed = committed.filter_map(|it| Some((partition_of(&view, it)?, it.offset)));
         let starts = (shares.iter()).filter_map(|it| Some((it.partition, it.start_offset?)));
-        let positions = committed.chain(starts).collect();
+        let positions = committed.chain(starts).into_btree();
         let logs = Logs {
             view: &view,
             ahead: self.lags.ahead_of(&view, &positions, reach),
@@ -106,7 +106,7 @@ impl Logs<'_> {
         }
         shares.sort_unstable_by_key(|it| it.partition);
         let by_id = groups.into_iter().map(|it| (Arc::clone(&it.group), it));
-        let mut by_id: BTreeMap<Arc<str>, GroupSample> = by_id.collect();
+        let mut by_id: BTreeMap<Arc<str>, GroupSample> = by_id.into_btree();
         for share in shares {
             let Some(offset) = self.share_offset(&share) else {
                 continue;

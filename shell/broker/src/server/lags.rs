@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chronik_http::Service;
 use chronik_metrics::Reach;
-use chronik_model::{NodeId, TopicPartition};
+use chronik_model::{IntoBTree, NodeId, TopicPartition};
 use chronik_node::{ClusterView, Message, PeersInput, ShardId};
 use chronik_runtime::sync::lock;
 use chronik_runtime::{log, spawn};
@@ -58,7 +58,7 @@ impl Lags {
         positions: &BTreeSet<Position>,
         reach: Reach,
     ) -> BTreeMap<Position, Ahead> {
-        let mut found = BTreeMap::from_iter(look_up(&self.hub, positions.iter().copied()));
+        let mut found: BTreeMap<_, _> = look_up(&self.hub, positions.iter().copied()).into_btree();
         if reach == Reach::Cluster && LagNote::FORM.level() <= view.image.level() {
             let mut wanted: BTreeMap<NodeId, Vec<Position>> = BTreeMap::new();
             for position in positions {

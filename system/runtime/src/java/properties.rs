@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use encoding_rs::{Encoding, UTF_8};
 use java_properties::{LineContent, PropertiesIter};
 
+use chronik_model::IntoBTree;
+
 /// A key with its value. That may be a password, so `Debug` leaves it out.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Property {
@@ -53,7 +55,7 @@ pub fn read_properties(bytes: &[u8]) -> Result<Vec<Property>, NoProperty> {
     // The library's own Latin-1 is Windows-1252, which has other letters for 27 bytes.
     let mut properties = parse(&bytes.iter().copied().map(char::from).collect::<String>())?;
     let utf8 = parse(&String::from_utf8_lossy(bytes)).unwrap_or_default();
-    let mut utf8: BTreeMap<_, _> = utf8.into_iter().map(|it| (it.line, it.value)).collect();
+    let mut utf8: BTreeMap<_, _> = utf8.into_iter().map(|it| (it.line, it.value)).into_btree();
     for property in &mut properties {
         property.as_utf8 = utf8
             .remove(&property.line)

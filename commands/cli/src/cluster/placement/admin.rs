@@ -12,7 +12,7 @@ use chronik_admin::topics::tiers;
 use chronik_client::calls::{self, ConfigResource, Election, PartitionName};
 use chronik_client::{Client, ClientError, ClientResult, IfMissing, OrRefused, Retry, Target};
 use chronik_model::tier::Head;
-use chronik_model::{ErrorCode, NodeId};
+use chronik_model::{IntoBTree, ErrorCode, NodeId};
 
 use super::layout::{Layout, Node, Place, Placed};
 use super::plan::Moves;
@@ -76,7 +76,7 @@ impl<'a> Admin<'a> {
         topics: &[TopicSelection],
     ) -> ClientResult<(Layout, Vec<Place>)> {
         let named = TopicSelection::resolve(self.client, topics)?;
-        let named = BTreeSet::from_iter(named.into_iter().map(place));
+        let named: BTreeSet<_> = named.into_iter().map(place).into_btree();
         // The node that is asked may learn of a new partition a moment later.
         let lacks_one = |it: &Layout| named.iter().any(|at| !it.partitions.contains_key(at));
         let retry = Retry::within(self.client.timeout());

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::NodeId;
+use chronik_model::{IntoBTree, NodeId};
 
 use super::layout::{Layout, Place, Placed};
 
@@ -206,7 +206,7 @@ fn targets(layout: &Layout) -> Moves {
         .partitions
         .iter()
         .map(|(place, it)| (place.clone(), it.target()))
-        .collect()
+        .into_btree()
 }
 
 /// How many of `replicas` share the node's rack. Nodes without a rack count as one rack.

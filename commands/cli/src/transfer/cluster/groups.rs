@@ -6,7 +6,7 @@ use chronik_client::{
     BrokerVersions, ClientError, ClientResult, OrRefused, Target, call_coordinator, calls, check,
 };
 use chronik_model::batch::partition_for_group;
-use chronik_model::{ErrorCode, NodeId, PartitionIndex};
+use chronik_model::{IntoBTree, ErrorCode, NodeId, PartitionIndex};
 
 use super::{Cluster, OFFSETS_TOPIC};
 use crate::transfer::state::CommittedOffset;
@@ -31,7 +31,7 @@ impl Cluster {
     /// Every group, and whether it has members.
     pub fn groups(&mut self) -> ClientResult<BTreeMap<String, bool>> {
         let groups = self.all_groups()?.into_iter();
-        Ok(groups.map(|(name, it)| (name, it.has_members)).collect())
+        Ok(groups.map(|(name, it)| (name, it.has_members)).into_btree())
     }
 
     /// Every group.

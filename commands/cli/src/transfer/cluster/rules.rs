@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_client::{ClientError, ClientResult, OrRefused, Target, calls};
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 use serde_json::Number;
 
 use super::Cluster;
@@ -32,7 +32,7 @@ impl Cluster {
         let number = |(key, value)| Some((key, Number::from_f64(value)?));
         let quota = |(entity, values): (_, BTreeMap<_, _>)| Quota {
             entity,
-            values: values.into_iter().filter_map(number).collect(),
+            values: values.into_iter().filter_map(number).into_btree(),
         };
         let read = self.with_retries(None, |it| match it.client.call(Target::Any, &call)? {
             Err(error) if error.is(ErrorCode::ClusterAuthorizationFailed) => Ok(Err(

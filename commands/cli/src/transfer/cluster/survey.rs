@@ -11,7 +11,7 @@ use chronik_client::{
     check,
 };
 use chronik_mirror::check::{Broker, Sample, User};
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::mirror::{
@@ -120,7 +120,7 @@ impl Cluster {
         Ok(listed
             .into_iter()
             .map(|it| (it.group, kind(it.r#type)))
-            .collect())
+            .into_btree())
     }
 
     /// The users of SCRAM.
@@ -129,7 +129,7 @@ impl Cluster {
         Ok(listed
             .into_iter()
             .map(|it| (it.user, it.mechanism))
-            .collect())
+            .into_btree())
     }
 
     /// How many delegation tokens this client is shown. Most clusters have them turned off, and refuse the question.

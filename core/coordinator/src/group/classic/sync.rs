@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 
 use super::{ClassicGroup, ClassicState, ClassicTimer};
 use crate::group::Group;
@@ -49,7 +49,7 @@ impl ClassicGroup {
             .assignments
             .iter()
             .map(|(member_id, assignment)| (member_id.as_str(), assignment))
-            .collect();
+            .into_btree();
         let value = self.record_with(step.now.wall_ms, |member_id, _| {
             let assignment = assignments.get(member_id);
             assignment.map_or_else(Bytes::new, |bytes| Bytes::copy_from_slice(bytes))

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::TopicId;
+use chronik_model::{IntoBTree, TopicId};
 
 use super::assignor::{Assignor, MemberSpec, Spec};
 use super::{ConsumerChange, ConsumerGroup};
@@ -58,11 +58,11 @@ impl ConsumerGroup {
                 previous: self.epochs.targets().get(id),
             });
         }
-        let ids: BTreeSet<TopicId> = sets.values().flat_map(|set| set.iter().copied()).collect();
+        let ids: BTreeSet<TopicId> = sets.values().flat_map(|set| set.iter().copied()).into_btree();
         let topics = ids
             .into_iter()
             .filter_map(|id| Some((id, topics.by_id(id)?.partitions)))
-            .collect();
+            .into_btree();
         Spec { members, topics }
     }
 }

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 
 use super::embedded::{
     self, Named, PROTOCOL_TYPE, Subscription, read_subscription, write_assignment,
@@ -258,7 +258,7 @@ fn joined_metadata(
             .or_else(|| before.rack_id.clone()),
         client_id: request.client_id.clone(),
         client_host: request.client_host.clone(),
-        topic_names: subscription.topics.iter().cloned().collect(),
+        topic_names: subscription.topics.iter().cloned().into_btree(),
         topic_regex: Some(String::new()),
         rebalance_timeout_ms,
         assignor: before.assignor.clone(),
@@ -284,5 +284,5 @@ fn by_name(owned: &Owned, topics: &dyn Topics) -> Named {
         let name = topics.by_id(*id)?.name.to_owned();
         Some((name, partitions.keys().copied().collect()))
     });
-    known.collect()
+    known.into_btree()
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{Mono, TopicId};
+use chronik_model::{IntoBTree, Mono, TopicId};
 use rustc_hash::FxHashMap;
 
 use super::member::{CurrentAssignment, Member};
@@ -173,7 +173,7 @@ impl ConsumerGroup {
         names
             .chain(regex.into_iter().flat_map(|resolved| &resolved.topics))
             .filter_map(|name| topics.by_name(name).map(|topic| topic.id))
-            .collect()
+            .into_btree()
     }
 
     /// The assignor that most members vote for, the first by name where votes are equal.

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 
 use super::member::{Member, MemberMetadata};
 use super::partitions::to_assignments;
@@ -237,7 +237,7 @@ fn updated_metadata(before: &Member, request: &ConsumerHeartbeat) -> MemberMetad
         metadata.rebalance_timeout_ms = request.rebalance_timeout_ms;
     }
     if let Some(names) = &request.subscribed_topic_names {
-        metadata.topic_names = names.iter().cloned().collect();
+        metadata.topic_names = names.iter().cloned().into_btree();
     }
     metadata.client_id.clone_from(&request.client_id);
     metadata.client_host.clone_from(&request.client_host);

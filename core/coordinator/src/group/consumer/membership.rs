@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, Pattern, mutant};
+use chronik_model::{IntoBTree, ErrorCode, Pattern, mutant};
 
 use super::heartbeat::Admission;
 use super::reconcile::{Goal, reconcile};
@@ -227,7 +227,7 @@ impl ConsumerGroup {
         let members = self.members.values();
         members
             .filter_map(|member| member.metadata.regex())
-            .collect()
+            .into_btree()
     }
 }
 

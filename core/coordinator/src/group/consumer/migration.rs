@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_model::{ErrorCode, TopicId};
+use chronik_model::{IntoBTree, ErrorCode, TopicId};
 
 use super::embedded::{
     self, Assignment, Named, PROTOCOL_TYPE, read_assignment, read_subscription, write_assignment,
@@ -143,7 +143,7 @@ fn converted(
     let names: BTreeSet<&str> = members
         .iter()
         .flat_map(|(_, metadata, _)| metadata.topic_names.iter().map(String::as_str))
-        .collect();
+        .into_btree();
     let group_epoch = GroupEpoch {
         epoch,
         metadata_hash: metadata_hash(names.into_iter(), topics),
@@ -202,7 +202,7 @@ fn converted_member(
         rack_id: subscription.rack_id,
         client_id: member.client_id.to_string(),
         client_host: member.client_host.to_string(),
-        topic_names: subscription.topics.into_iter().collect(),
+        topic_names: subscription.topics.into_iter().into_btree(),
         topic_regex: Some(String::new()),
         rebalance_timeout_ms: member.rebalance_timeout_ms,
         assignor: None,
@@ -287,7 +287,7 @@ impl ConsumerGroup {
             let name = topics.by_id(*topic)?.name.to_owned();
             Some((name, partitions.iter().copied().collect()))
         });
-        Some(write_assignment(version, &named.collect::<Named>()))
+        Some(write_assignment(version, &named.into_btree::<Named>()))
     }
 }
 

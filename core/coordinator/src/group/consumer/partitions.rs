@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::TopicId;
+use chronik_model::{IntoBTree, TopicId};
 
 use crate::group::epochs::Target;
 use crate::group::request::TopicAssignment;
@@ -34,8 +34,8 @@ pub(crate) fn intersects(reported: &[TopicAssignment], owned: &Owned) -> bool {
 pub(crate) fn with_epoch(partitions: &Target, epoch: i32) -> Owned {
     partitions
         .iter()
-        .map(|(topic, partitions)| (*topic, partitions.iter().map(|p| (*p, epoch)).collect()))
-        .collect()
+        .map(|(topic, partitions)| (*topic, partitions.iter().map(|p| (*p, epoch)).into_btree()))
+        .into_btree()
 }
 
 /// The form of responses.

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::TopicPartition;
+use chronik_model::{IntoBTree, TopicPartition};
 
 use super::ledger::partition_of;
 use crate::group::epochs::Target;
@@ -58,7 +58,7 @@ fn share_out(seats: &mut [Seat<'_>], partitions: &[TopicPartition]) {
     let sharing = seats.len().div_ceil(partitions.len());
     let places = sharing * partitions.len();
     let (least, mut extra) = (places / seats.len(), places % seats.len());
-    let mut open: Vacancies = partitions.iter().map(|it| (*it, sharing)).collect();
+    let mut open: Vacancies = partitions.iter().map(|it| (*it, sharing)).into_btree();
     for seat in &mut *seats {
         seat.keep(&mut open, least);
     }

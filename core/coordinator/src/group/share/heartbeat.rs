@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, Offset};
+use chronik_model::{IntoBTree, ErrorCode, Offset};
 
 use super::api::{ShareDescription, ShareHeartbeat, ShareMemberDescription, ShareStart};
 use super::assignor::{self, Pools};
@@ -196,7 +196,7 @@ impl ShareGroup {
     fn names_without(&self, member_id: &str) -> BTreeSet<&str> {
         let others = self.members.iter().filter(|(id, _)| ***id != *member_id);
         let names = others.flat_map(|(_, member)| &member.metadata.topic_names);
-        names.map(String::as_str).collect()
+        names.map(String::as_str).into_btree()
     }
 
     /// The partitions of these topics that need a state. A partition that was added begins at 0, because producers may have
@@ -317,7 +317,7 @@ fn updated_metadata(before: &MemberMetadata, beat: &ShareHeartbeat) -> MemberMet
         client_id: beat.client_id.clone(),
         client_host: beat.client_host.clone(),
         topic_names: match &beat.subscribed_topic_names {
-            Some(names) => names.iter().cloned().collect(),
+            Some(names) => names.iter().cloned().into_btree(),
             None => before.topic_names.clone(),
         },
     }

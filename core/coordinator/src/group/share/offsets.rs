@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, Mono, TopicId, TopicPartition};
+use chronik_model::{IntoBTree, ErrorCode, Mono, TopicId, TopicPartition};
 
 use super::api::{ShareGroupResponse, SharePosition, ShareStart, StateAction, StateOrder};
 use super::orders::{Wish, wake};
@@ -124,7 +124,7 @@ impl Groups {
         let codes = starts.iter().map(|(it, _)| code(exists(it))).collect();
         let known = starts.iter().filter(|(it, _)| exists(it));
         let wishes: Vec<Wish> = known.map(|(it, at)| (*it, Some(at.clone()))).collect();
-        let changed = wishes.iter().map(|(it, _)| it.topic_id).collect();
+        let changed = wishes.iter().map(|(it, _)| it.topic_id).into_btree();
         self.change_idle(step, group_id, wishes)?;
         self.wait(step, waiter, &group_id.into(), Wait::Change(changed, codes));
         Ok(())
@@ -141,7 +141,7 @@ impl Groups {
         let group = self.share_group(group_id)?;
         let is_known = |topic_id| group.ledger.topics.contains_key(topic_id);
         let codes = topics.iter().map(|it| code(is_known(it))).collect();
-        let changed: BTreeSet<TopicId> = topics.iter().copied().collect();
+        let changed: BTreeSet<TopicId> = topics.iter().copied().into_btree();
         let wishes = group.deletions(changed.iter());
         self.change_idle(step, group_id, wishes)?;
         self.wait(step, waiter, &group_id.into(), Wait::Change(changed, codes));

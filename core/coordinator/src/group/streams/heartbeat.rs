@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 use chronik_model::streams::{Heartbeat, HeartbeatReply, Status, TaskOffset};
 use chronik_streams::{Current, Progress, Task, roles};
 
@@ -160,7 +160,7 @@ impl StreamsGroup {
             (&mut member.end_offsets, &said.task_end_offsets),
         ] {
             if let Some(sent) = sent {
-                *kept = sent.iter().filter_map(of_task).collect();
+                *kept = sent.iter().filter_map(of_task).into_btree();
             }
         }
     }

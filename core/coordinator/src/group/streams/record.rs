@@ -11,6 +11,7 @@
 
 use std::sync::Arc;
 
+use chronik_model::IntoBTree;
 use chronik_model::codec::kafka::{self, Limit, Nullable, Reader, Writer};
 use chronik_model::codec::wire::{MAX_ELEMENTS, WireError};
 use chronik_model::codec::{Decode, Encode, Input, Present, ReadPrimitives, WritePrimitives};
@@ -157,7 +158,7 @@ fn read_target(reader: &mut Reader<'_>) -> Result<Tasks, WireError> {
     let lists: Roles = read_limited(reader)?;
     let standby = Task::all_of(&lists.standby).map(|task| (task, Role::Standby));
     let active = Task::all_of(&lists.active).map(|task| (task, Role::Active));
-    Ok(standby.chain(active).collect())
+    Ok(standby.chain(active).into_btree())
 }
 
 fn write_current(current: &Current, out: &mut Writer<'_>) {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 use chronik_model::streams::{Heartbeat, Topology};
 use chronik_streams::{Layout, Role, Task, Tasks, check_topology};
 
@@ -79,7 +79,7 @@ impl StreamsGroup {
                 let standby = Task::all_of(standby).map(|task| (task, Role::Standby));
                 standby
                     .chain(Task::all_of(active).map(|task| (task, Role::Active)))
-                    .collect()
+                    .into_btree()
             });
         let (member_id, replaces) = if said.member_epoch == 0 {
             (

@@ -11,7 +11,7 @@ use chronik_controller::{ConfigMap, ConfigResource, TopicImage};
 use chronik_messages::{
     ClusterView, PartitionAnswer, PartitionOp, RetentionPreview, log_config, topic_settings,
 };
-use chronik_model::TopicPartition;
+use chronik_model::{IntoBTree, TopicPartition};
 use chronik_model::config::{
     BrokerConfig, DescribedConfig, Layers, ShareConfig, TopicConfig, describe_broker,
     describe_group, describe_subscription, describe_topic,
@@ -73,7 +73,7 @@ pub(super) fn start(
         let leaders = topics
             .flat_map(|topic| &topic.partitions)
             .filter_map(|state| state.leader);
-        dry_run.leaders = leaders.map(|leader| (leader.0, 0)).collect();
+        dry_run.leaders = leaders.map(|leader| (leader.0, 0)).into_btree();
     }
     let mut asked = Vec::new();
     for topic in context.view.image.topics() {
@@ -160,7 +160,7 @@ impl<'a> Proposal<'a> {
         described
             .into_iter()
             .map(|it| (it.name.clone(), it))
-            .collect()
+            .into_btree()
     }
 
     fn keys(&self, values: &Values) -> Vec<KeyChange> {

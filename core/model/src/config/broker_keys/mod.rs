@@ -17,6 +17,8 @@ use std::sync::LazyLock;
 
 pub use kafka_3::is_key_of_kafka_3;
 
+use crate::IntoBTree;
+
 use super::{ConfigKey, ConfigType, Counts, Effect, UpdateMode, Validator};
 
 /// The broker key with this name. Names with a listener prefix (`listener.name.<listener>.` and,
@@ -94,7 +96,7 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> = LazyLock:
         .into_iter()
         .flatten()
         .map(|key| (key.name, key))
-        .collect()
+        .into_btree()
 });
 
 fn tables() -> [&'static [ConfigKey]; 10] {

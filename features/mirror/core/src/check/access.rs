@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::IntoBTree;
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 use chronik_security::sasl::Mechanism;
 
@@ -150,7 +151,7 @@ pub(super) fn users(survey: &Survey, found: &mut Findings) -> String {
     let (Some(there), Some(here)) = (there, here) else {
         return String::new();
     };
-    let names_here: BTreeSet<_> = here.iter().map(|it| &it.0).collect();
+    let names_here: BTreeSet<_> = here.iter().map(|it| &it.0).into_btree();
     for (name, mechanism) in there.difference(here) {
         if names_here.contains(name) {
             found.problem(
@@ -164,7 +165,7 @@ pub(super) fn users(survey: &Survey, found: &mut Findings) -> String {
             ).about(name);
         }
     }
-    let names: BTreeSet<_> = there.iter().map(|it| &it.0).collect();
+    let names: BTreeSet<_> = there.iter().map(|it| &it.0).into_btree();
     format!(
         "no user of SCRAM is missing; users of the source: {}",
         names.len()

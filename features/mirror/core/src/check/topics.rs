@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::IntoBTree;
 use chronik_model::config::TopicTiering;
 
 use super::{Findings, Level, Survey, Topic, Trial, Unseen, size};
@@ -73,7 +74,7 @@ pub(super) fn disk(survey: &Survey, found: &mut Findings) -> String {
     let topics = survey.source.topics.iter();
     let replicas: BTreeMap<_, _> = topics
         .map(|it| (&it.name, replicas_here(survey, it) as u64))
-        .collect();
+        .into_btree();
     let (mut once, mut all, mut largest) = (0u64, 0u64, 0);
     for ((topic, _), bytes) in sizes {
         if let Some(replicas) = replicas.get(topic) {

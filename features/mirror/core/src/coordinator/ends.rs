@@ -12,7 +12,7 @@ use chronik_client_core::calls::{
 };
 use chronik_controller::TopicImage;
 use chronik_executor::join_all;
-use chronik_model::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
+use chronik_model::{IntoBTree, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
 use chronik_protocol::own::mirror::{Ends, MirrorRequest};
 
 use super::Obstacle::Unmet;
@@ -99,7 +99,7 @@ pub(super) async fn seen(
     }
     let names: Vec<_> = ours.iter().map(|it| it.name.clone()).collect();
     let seen = mirror.source.topics(Some(&names)).await?.into_iter();
-    let mut seen: BTreeMap<_, _> = seen.map(|it| (it.name.clone(), it)).collect();
+    let mut seen: BTreeMap<_, _> = seen.map(|it| (it.name.clone(), it)).into_btree();
     let found = |name| {
         seen.remove(name)
             .ok_or_else(|| Unmet(format!("the source does not answer for topic {name}")))

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
 use chronik_client_core::calls::{self, ProducerState};
 use chronik_protocol::own::mirror::{Ends, Field, Phase, TopicChange};
 
@@ -90,7 +91,7 @@ async fn transactions(
     ends: &[Ends],
 ) -> Attempt<(Vec<String>, Vec<String>)> {
     let open = ends.iter().flat_map(|it| &it.open_transactions);
-    let open: BTreeSet<_> = open.map(|it| it.0.0).collect();
+    let open: BTreeSet<_> = open.map(|it| it.0.0).into_btree();
     if open.is_empty() {
         return Ok(Default::default());
     }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use chronik_client_core::calls::{Acl, ConfigEdits, Topic};
 use chronik_executor::join_all;
-use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, NodeId, TopicId, TopicName};
 use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest, TopicChange};
 use serde::{Deserialize, Serialize};
 
@@ -195,7 +195,7 @@ pub(super) async fn sweep(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
     let again = async {
         let seen = living(mirror, &fences).await?;
         let sights = sights(mirror, &paired(&seen, &fences)).await?.into_iter();
-        let shown: BTreeSet<_> = sights.filter(|it| it.1).map(|it| it.0).collect();
+        let shown: BTreeSet<_> = sights.filter(|it| it.1).map(|it| it.0).into_btree();
         fences.retain(|topic, _| shown.contains(topic.as_str()));
         lift(mirror, &stored, &fences).await
     };
@@ -278,14 +278,14 @@ async fn plan_states(
         .iter()
         .filter(|it| it.is_fenced && !lifted.contains_key(&it.name))
         .map(|it| it.name.as_str())
-        .collect();
+        .into_btree();
     let state = Fence {
         has_state: true,
         ..Fence::default()
     };
     let open = names.iter().filter(|it| !fenced.contains(it.as_str()));
     Ok(Some(
-        open.map(|it| (it.to_string(), state.clone())).collect(),
+        open.map(|it| (it.to_string(), state.clone())).into_btree(),
     ))
 }
 

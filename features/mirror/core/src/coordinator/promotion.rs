@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
-use chronik_model::{ErrorCode, LeaderEpoch, Offset, mutant};
+use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, Offset, mutant};
 use chronik_protocol::own::mirror::{CutoverPoint, Ends, Field, Phase, TopicChange};
 
 use super::Obstacle::{Call, Fatal, Refused, Unmet};
@@ -162,7 +162,7 @@ async fn check(
         return Err(Unmet("no topic is left to promote".to_owned()));
     }
     readiness::check(mirror, asked, &chosen)?;
-    let ids: BTreeSet<_> = chosen.iter().map(|it| it.id).collect();
+    let ids: BTreeSet<_> = chosen.iter().map(|it| it.id).into_btree();
     let new = |phases: &[Phase]| {
         let mut topics = mirror.topics(phases);
         topics.retain(|it| ids.contains(&it.id) && !order.topics.contains(it.name.as_str()));
@@ -178,7 +178,7 @@ async fn check(
         check_readers(mirror, asked, &following).await?;
         settings::follow(mirror).await?;
         Box::pin(groups::prepare(&mirror.source, &mirror.here, &mirror.name)).await?;
-        transactions::watch(mirror, order, &chosen.iter().map(|it| it.name.to_string()).collect()).await?;
+        transactions::watch(mirror, order, &chosen.iter().map(|it| it.name.to_string()).into_btree()).await?;
         let (fences, open) = fence::plan(mirror, &seen).await?;
         if !open.is_empty() && !asked.is_cut_off {
             return Err(Unmet(format!(
@@ -188,7 +188,7 @@ async fn check(
         }
         let partitions: Vec<_> = seen.iter().flat_map(LocatedPartition::there).collect();
         let ends = ends::all(ends::marks(&mirror.source, &partitions, Mark::End).await)?;
-        Ok((fences, partitions.iter().map(LocatedPartition::key).zip(ends).collect::<BTreeMap<_, _>>()))
+        Ok((fences, partitions.iter().map(LocatedPartition::key).zip(ends).into_btree::<BTreeMap<_, _>>()))
     });
     let (fences, goals) = Box::pin(fences).await?;
     readiness::check_size(mirror, &chosen, &fences)?;
@@ -357,7 +357,7 @@ async fn finish(mirror: &MirrorCoordinator, order: &Order, asked: &Promotion) ->
     transactions::finish(
         mirror,
         order,
-        &names.iter().map(ToString::to_string).collect(),
+        &names.iter().map(ToString::to_string).into_btree(),
     )
     .await?;
     Box::pin(groups::finish(
@@ -371,7 +371,7 @@ async fn finish(mirror: &MirrorCoordinator, order: &Order, asked: &Promotion) ->
         .iter()
         .map(LocatedPartition::key)
         .zip(&ends)
-        .collect();
+        .into_btree();
     if let Err(why) = Box::pin(compare(mirror, asked, &living, &ours)).await {
         let unseal = |_: &mut State, order: &mut Order| {
             (order.step, order.waits_for) = (Step::Fencing, why.to_string());

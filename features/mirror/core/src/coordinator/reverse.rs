@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
-use chronik_model::{ErrorCode, TopicPartition};
+use chronik_model::{IntoBTree, ErrorCode, TopicPartition};
 use chronik_protocol::own::mirror::{
     DescribedTopic, MirrorChange, MirrorRequest, MirrorResponse, Mirrored, Phase, TopicChange,
 };
@@ -36,7 +36,7 @@ pub(super) async fn step(mirror: &MirrorCoordinator, order: &Order, way: &Source
             Err(why) => return Err(Refused(why.to_string())),
         };
     let begin = |state: &mut State, order: &mut Order| {
-        order.topics = topics.iter().map(|it| it.name.to_string()).collect();
+        order.topics = topics.iter().map(|it| it.name.to_string()).into_btree();
         order.step = Step::Turning;
         for topic in &order.topics {
             state.opened.entry(topic.clone()).or_default().until_s = 0;
@@ -226,7 +226,7 @@ fn plan(
     described: &MirrorResponse,
 ) -> Attempt<(Document, Vec<TopicChange>)> {
     let (mut document, mut changes) = (base(mirror, way, described)?, Vec::new());
-    let by_id = BTreeMap::from_iter(described.topics.iter().map(|it| (it.id, it)));
+    let by_id: BTreeMap<_, _> = described.topics.iter().map(|it| (it.id, it)).into_btree();
     // Both count partitions.
     let (mut following, mut planned) = (0, 0);
     for here in topics {

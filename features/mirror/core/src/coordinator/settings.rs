@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_client_core::BrokerError;
 use chronik_client_core::calls::{self, ConfigEdits, ConfigResource, ConfigValues};
 use chronik_model::config::{TopicTiering, check_topic_update, describe_topic};
-use chronik_model::{TopicName, mutant};
+use chronik_model::{IntoBTree, TopicName, mutant};
 use chronik_protocol::own::mirror::Phase;
 
 use super::fence::{MARKER_BYTES, SIZE_KEY};
@@ -56,7 +56,7 @@ pub(super) async fn follow(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
         true => Vec::new(),
         false => mirror.source.topics(Some(&names)).await?,
     };
-    let seen: BTreeMap<_, _> = seen.iter().map(|it| (&it.name, it)).collect();
+    let seen: BTreeMap<_, _> = seen.iter().map(|it| (&it.name, it)).into_btree();
     let (defaults, view) = (defaults(mirror), mirror.handle.view());
     let (mut notes, mut changes, mut purged) = (Vec::new(), Vec::new(), Vec::new());
     let mut left_out: BTreeMap<String, Vec<&str>> = BTreeMap::new();
@@ -126,7 +126,7 @@ pub(super) fn defaults(mirror: &MirrorCoordinator) -> Settings {
     let all = describe_topic(&Settings::new(), &view.layers()).into_iter();
     let all = all.filter(|it| INHERITED_KEYS.contains(&it.key.name));
     all.filter_map(|it| Some((it.name.into_owned(), it.value?)))
-        .collect()
+        .into_btree()
 }
 
 /// The settings of these topics as one broker has them, in order.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_controller::TopicImage;
-use chronik_model::{LeaderEpoch, Offset, mutant};
+use chronik_model::{IntoBTree, LeaderEpoch, Offset, mutant};
 use chronik_protocol::own::mirror::{CutoverPoint, Ends, Phase, TopicChange};
 use serde::{Deserialize, Serialize};
 
@@ -231,7 +231,7 @@ async fn points(
     let start = ours.iter().zip(tails.iter().map(cutover));
     let mut found: BTreeMap<_, _> = start
         .map(|(partition, it)| (partition.index(), (Offset(it.0), LeaderEpoch(it.1))))
-        .collect();
+        .into_btree();
     for _ in 0..MAX_ROUNDS {
         let before = found.clone();
         for (cluster, partitions) in [(&mirror.here, ours), (&mirror.source, theirs)] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
-use chronik_model::{ErrorCode, LeaderEpoch, TopicId, TopicName, mutant};
+use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, TopicId, TopicName, mutant};
 use chronik_protocol::own::mirror::{
     DescribedTopic, DocumentChange, MirrorRequest, NewMirroredTopic, Phase, TopicChange,
 };
@@ -117,7 +117,7 @@ pub(super) fn is_gone(there: &Topic) -> bool {
 async fn list(mirror: &MirrorCoordinator) -> Attempt<BTreeMap<TopicName, Topic>> {
     let named = |it: Topic| (it.name.clone(), it);
     let all = mirror.source.topics(None).await?;
-    let mut seen: BTreeMap<_, _> = all.into_iter().map(named).collect();
+    let mut seen: BTreeMap<_, _> = all.into_iter().map(named).into_btree();
     let ours = mirror.topics(&[Phase::Following, Phase::Orphaned]);
     let names = ours.iter().map(|it| it.name.clone());
     let missing: Vec<_> = names.filter(|it| !seen.contains_key(it)).collect();

@@ -20,7 +20,7 @@ use std::time::Duration;
 use chronik_client_core::calls::Topic;
 use chronik_client_core::{Answer, calls};
 use chronik_controller::TopicImage;
-use chronik_model::ProducerId;
+use chronik_model::{IntoBTree, ProducerId};
 use chronik_protocol::own::mirror::{Phase, TopicChange};
 use serde::{Deserialize, Serialize};
 
@@ -193,7 +193,7 @@ pub(super) async fn hand_back(mirror: &MirrorCoordinator, order: &Order) -> Atte
             return Err(Refused(why));
         }
         let fence = |_: &mut State, order: &mut Order| {
-            order.topics = names.iter().map(ToString::to_string).collect();
+            order.topics = names.iter().map(ToString::to_string).into_btree();
             order.step = Step::Fencing;
             Ok(topics.iter().map(|it| TopicChange::Fence(it.id)).collect())
         };

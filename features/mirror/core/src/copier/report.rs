@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use chronik_model::IntoBTree;
 use chronik_protocol::own::handover::{HandoverStep, Standing};
 use chronik_protocol::own::mirror::MirrorRequest;
 
@@ -91,7 +92,7 @@ fn summary(copier: &Copier) -> NodeSummary {
     }
     let topics = topics.into_iter().map(|(name, it)| (name.to_owned(), it));
     NodeSummary {
-        topics: topics.collect(),
+        topics: topics.into_btree(),
         offsets_age_ms: copier.offsets_age_ms.get(),
     }
 }
@@ -136,7 +137,7 @@ fn log(copier: &Copier, logged: &BTreeSet<String>) -> BTreeSet<String> {
             copier.name
         ));
     }
-    troubles.into_keys().collect()
+    troubles.into_keys().into_btree()
 }
 
 const AT_RISK: &str = "it lags by more than half of retention.ms, so the source may delete records before they are copied";

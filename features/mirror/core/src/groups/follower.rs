@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_model::mirror::Phase;
-use chronik_model::{Mono, PartitionIndex, TopicId, TopicName, mutant};
+use chronik_model::{IntoBTree, Mono, PartitionIndex, TopicId, TopicName, mutant};
 use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Standing};
 
 use super::source::{self, Listed, Topics};
@@ -98,7 +98,7 @@ impl Follower {
             self.stored.clear();
         }
         let marks = here::list_some(&self.here, &scope.name).await.0.into_iter();
-        let marks: BTreeMap<String, _> = marks.map(|it| (it.name, it.standing)).collect();
+        let marks: BTreeMap<String, _> = marks.map(|it| (it.name, it.standing)).into_btree();
         // A group that was in use here may have become idle and be taken now, without its offsets.
         self.stored.retain(|group, _| marks.contains_key(group));
         let (listed, _) = source::some_groups(&self.source).await?;
@@ -106,7 +106,7 @@ impl Follower {
         let wanted = marks
             .keys()
             .filter(|it| standing(it) == Some(Standing::Wanted));
-        let mut notes = Box::pin(self.open(scope, &listed, wanted.cloned().collect())).await;
+        let mut notes = Box::pin(self.open(scope, &listed, wanted.cloned().into_btree())).await;
 
         let held = marks.iter().filter(|(_, it)| is_held(**it)).map(|it| it.0);
         let chosen = listed.keys().filter(|it| scope.document.groups.has(it));
@@ -187,7 +187,7 @@ impl Follower {
         let own = offsets.iter();
         let own: BTreeMap<_, _> = own
             .map(|it| ((&*it.topic, it.partition), it.offset))
-            .collect();
+            .into_btree();
         let partitions = own
             .keys()
             .filter_map(|it| Some((topics.get(it.0)?, PartitionIndex(it.1))));
@@ -249,7 +249,7 @@ impl Follower {
             };
             (group.clone(), copy(group, action, offsets, reading.at_ms))
         });
-        copies.collect()
+        copies.into_btree()
     }
 
     fn held_back(&self, reading: &Reading, hindrance: &str) -> BTreeMap<String, GroupCopy> {
@@ -262,7 +262,7 @@ impl Follower {
             }
             (group.clone(), held)
         });
-        copies.collect()
+        copies.into_btree()
     }
 
     /// Sends what was read under `read`. The mirror may have a newer version by now.

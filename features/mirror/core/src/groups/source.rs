@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_client_core::calls::{self, GroupOffsets, LATEST, PartitionName, ReadLimit, Topic};
 use chronik_executor::join_all;
 use chronik_messages::OFFSETS_TOPIC;
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::own::handover::CopiedOffset;
 
 use super::{AT_ONCE, Ends, Scope, fits};
@@ -105,7 +105,7 @@ pub(super) async fn offsets(
         });
         results.collect::<Vec<_>>()
     });
-    join_all(calls).await.into_iter().flatten().collect()
+    join_all(calls).await.into_iter().flatten().into_btree()
 }
 
 /// The share groups that have a member which subscribes to one of these topics. Those that may not be described are left out.
@@ -146,7 +146,7 @@ pub(super) async fn sharers(
 pub(super) async fn topics(source: &Cluster, scope: &Scope) -> Result<Topics, String> {
     let names: Vec<TopicName> = scope.topics.keys().cloned().collect();
     let seen = source.topics(Some(&names)).await?.into_iter();
-    let mut seen: Topics = seen.map(|it| (it.name.clone(), it)).collect();
+    let mut seen: Topics = seen.map(|it| (it.name.clone(), it)).into_btree();
     let found = scope.topics.iter().map(|(name, id)| {
         let topic = seen.remove(name).filter(|it| it.error_code == 0);
         let topic = topic.filter(|it| it.id == *id || [it.id, *id].contains(&TopicId::ZERO));
@@ -205,7 +205,7 @@ async fn groups_of(source: &Cluster, coordinator: NodeId) -> Result<Listed, Fail
     let groups = source.call(&target, &calls::list_groups(&[])).await?;
     let groups = groups.map_err(|it| Failure::refused(it.code, "list the groups of the source"))?;
     let groups = groups.into_iter().filter(|it| fits(&it.id));
-    let mut groups: BTreeMap<_, _> = groups.map(|it| (it.id.clone(), it)).collect();
+    let mut groups: BTreeMap<_, _> = groups.map(|it| (it.id.clone(), it)).into_btree();
     // A list has the states from Kafka 2.6 on.
     let stateless = groups.values().filter(|it| it.state.is_empty());
     let stateless: Vec<_> = stateless.map(|it| it.id.clone()).collect();
@@ -222,7 +222,7 @@ async fn groups_of(source: &Cluster, coordinator: NodeId) -> Result<Listed, Fail
         };
         (id, group)
     });
-    Ok(groups.collect())
+    Ok(groups.into_btree())
 }
 
 async fn fetch(

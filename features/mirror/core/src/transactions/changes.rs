@@ -10,7 +10,7 @@ use chronik_executor::join_all;
 use chronik_messages::TRANSACTIONS_TOPIC;
 use chronik_model::batch::{BatchError, batches, partition_for_group, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{NodeId, Offset, TopicName};
+use chronik_model::{IntoBTree, NodeId, Offset, TopicName};
 
 use super::Located;
 use crate::groups::source::ends_at;
@@ -77,7 +77,7 @@ impl Changes {
 
     /// The same positions at the present leaders, or earlier ones where a leader lacks records that were read.
     async fn at_new_leaders(&self, source: &Cluster) -> Result<Self, Failure> {
-        let before = BTreeMap::from_iter(self.0.values().flatten().map(|it| (&it.key, it)));
+        let before: BTreeMap<_, _> = self.0.values().flatten().map(|it| (&it.key, it)).into_btree();
         // A new leader tells its end only once its high watermark has caught up (KIP-207).
         let mut now = Self::from_now(source).await?;
         for (leader, positions) in &mut now.0 {
@@ -119,7 +119,7 @@ impl Changes {
     pub(super) fn locate(&self, ids: impl IntoIterator<Item = String>) -> Located {
         let leaders =
             (self.0.iter()).flat_map(|(leader, all)| all.iter().map(|it| (it.key.1, *leader)));
-        let leaders: BTreeMap<_, _> = leaders.collect();
+        let leaders: BTreeMap<_, _> = leaders.into_btree();
         assert!(
             leaders.keys().zip(0..).all(|(it, index)| it.0 == index),
             "with a partition missing, ids would hash to the wrong coordinators"

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
 use chronik_client_core::calls::{self, TransactionState};
 
 use super::{describe, list, open_in};
@@ -34,7 +35,7 @@ impl Ongoing {
         topics: &BTreeSet<String>,
     ) -> Result<Vec<String>, Failure> {
         let (mut ids, _) = list(source, &calls::list_transactions(&[], &["Ongoing"])).await?;
-        let listed: BTreeSet<_> = ids.iter().map(|it| it.1.clone()).collect();
+        let listed: BTreeSet<_> = ids.iter().map(|it| it.1.clone()).into_btree();
         for id in self.0.keys().filter(|it| !listed.contains(*it)) {
             let target = Target::Transaction(id.clone());
             source.forget(&target);

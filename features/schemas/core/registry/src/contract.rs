@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Deserializer, Serialize};
 
+use chronik_model::IntoBTree;
+
 use crate::Refusal;
 
 /// The property that holds the number of the version, if a client has asked for that.
@@ -98,7 +100,7 @@ impl RuleSet {
             (&mut self.domain_rules, later.domain_rules),
             (&mut self.encoding_rules, later.encoding_rules),
         ] {
-            let names: BTreeSet<&str> = more.iter().map(|it| it.name.as_str()).collect();
+            let names: BTreeSet<&str> = more.iter().map(|it| it.name.as_str()).into_btree();
             rules.retain(|it| !names.contains(it.name.as_str()));
             rules.extend(more);
         }

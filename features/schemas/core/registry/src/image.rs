@@ -6,7 +6,7 @@ mod replay;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_model::Offset;
+use chronik_model::{IntoBTree, Offset};
 use chronik_schema::{Guid, SchemaId};
 use imbl::{OrdMap, OrdSet};
 
@@ -210,7 +210,7 @@ impl Image {
 
     /// Stands before the tombstone of a schema.
     pub(crate) fn ids_record(&self) -> Record {
-        let highest = self.highest_ids.clone().into_iter().collect();
+        let highest = self.highest_ids.clone().into_iter().into_btree();
         Key::Ids.record(&IdsValue { highest })
     }
 

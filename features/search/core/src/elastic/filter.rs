@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::IntoBTree;
 use chronik_schema::json::{RawJson, unquoted};
 
 use crate::logs::fits;
@@ -29,10 +30,10 @@ impl<'a> Filter<'a> {
             return Err(QueryError::about("filter_path", &what));
         }
         let paths = list.split(',').map(str::trim).filter(|it| !it.is_empty());
-        let wanted: Paths<'_> = paths.clone().filter(|it| !it.starts_with('-')).collect();
+        let wanted: Paths<'_> = paths.clone().filter(|it| !it.starts_with('-')).into_btree();
         Ok(Self {
             wanted: Some(wanted).filter(|it| !it.is_empty()),
-            unwanted: paths.filter_map(|it| it.strip_prefix('-')).collect(),
+            unwanted: paths.filter_map(|it| it.strip_prefix('-')).into_btree(),
         })
     }
 

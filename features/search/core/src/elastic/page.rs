@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use chronik_model::IntoBTree;
+
 use super::{Answer, Host, render};
 use crate::cursor::Cursor;
 use crate::logs::Logs;
@@ -183,7 +185,7 @@ fn check(coverage: &Coverage, must_be_complete: bool) -> Result<(), Answer> {
     let is_denied = |it: &Covered| it.failure.as_ref().is_some_and(|it| it.is_denied);
     let all = coverage.partitions.iter();
     let denied: BTreeSet<_> =
-        (all.clone().filter(|it| is_denied(it)).map(|it| &it.topic)).collect();
+        (all.clone().filter(|it| is_denied(it)).map(|it| &it.topic)).into_btree();
     let is_refused = must_be_complete || all.clone().all(|it| denied.contains(&it.topic));
     let worst = coverage.failures().min_by_key(|(it, _)| !is_denied(it));
     let Some((covered, why)) = worst.filter(|_| is_refused) else {

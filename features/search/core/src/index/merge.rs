@@ -1,5 +1,7 @@
 //! Makes one slice of neighbours, so that a query has few files to look into.
 
+use chronik_model::IntoBTree;
+
 use super::pages::{Damaged, Pages, Sink, Stopped};
 use super::reader::{Entry, SliceReader};
 use super::slice::Slice;
@@ -96,7 +98,7 @@ fn joined(slices: &[Slice]) -> Origin {
         partition: first.partition,
         offsets: first.offsets.start..last.offsets.end,
         epoch: last.epoch,
-        facts: slices.iter().flat_map(Slice::facts).copied().collect(),
+        facts: slices.iter().flat_map(Slice::facts).copied().into_btree(),
         log_bytes: slices
             .iter()
             .fold(0, |sum, it| sum.saturating_add(it.log_bytes)),

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use chronik_model::{LeaderEpoch, Offset};
+use chronik_model::{IntoBTree, LeaderEpoch, Offset};
 
 use super::slice::{MAX_BLOCKS, MAX_FACTS, Slice};
 use crate::decoding::Fact;
@@ -84,7 +84,7 @@ impl Shelf {
     /// The facts of all its slices.
     #[must_use]
     pub fn facts(&self) -> BTreeSet<Fact> {
-        self.slices.iter().flat_map(Slice::facts).copied().collect()
+        self.slices.iter().flat_map(Slice::facts).copied().into_btree()
     }
 
     /// Whether a registry has answered one question in two ways, so that some slice is out of date.

@@ -6,7 +6,7 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use chronik_model::TopicPartition;
+use chronik_model::{IntoBTree, TopicPartition};
 use chronik_runtime::log;
 use chronik_search::index::{Damaged, PAGE_BYTES, Page, Pages, Shelf, Slice};
 use rustix::io::Errno;
@@ -53,7 +53,7 @@ pub(super) fn load(folder: &Path, partition: TopicPartition) -> Shelf {
     };
     let shelf = Shelf::of(paths.iter().filter_map(slice).collect());
     let kept = shelf.slices().iter().map(|it| folder.join(it.file_name()));
-    let kept: BTreeSet<_> = kept.collect();
+    let kept: BTreeSet<_> = kept.into_btree();
     paths
         .iter()
         .filter(|it| is_ours(it) && !kept.contains(*it))

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use chronik_model::TopicPartition;
+use chronik_model::{IntoBTree, TopicPartition};
 use chronik_model::config::SchemaDecode;
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
@@ -150,7 +150,7 @@ impl Indexer {
         if std::mem::take(&mut self.has_strays) || !before.is_empty() {
             lock(&self.indexes.logs).retain(|it, _| self.logs.contains_key(it));
             let folders = self.logs.values().map(|it| &*it.index.folder);
-            files::keep_only(&self.data_dir, &folders.collect());
+            files::keep_only(&self.data_dir, &folders.into_btree());
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
 use chronik_schema::Guid;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -199,7 +200,7 @@ impl Metadata {
             age_ms
                 .is_some_and(|age_ms| self.last_updated_ms.saturating_sub(it.timestamp_ms) < age_ms)
         };
-        let by_id = BTreeMap::from_iter(self.snapshots.iter().map(|it| (it.snapshot_id, it)));
+        let by_id: BTreeMap<_, _> = self.snapshots.iter().map(|it| (it.snapshot_id, it)).into_btree();
         let mut kept = BTreeSet::new();
         for (name, reference) in &self.refs {
             let number = |key: &str| {
@@ -241,7 +242,7 @@ impl Metadata {
             .filter(|it| self.allows_cleanup() && !is_young(it, age_ms));
         old.map(|it| it.snapshot_id)
             .filter(|id| !kept.contains(id))
-            .collect()
+            .into_btree()
     }
 }
 

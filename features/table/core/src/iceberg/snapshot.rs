@@ -5,6 +5,8 @@ use std::rc::Rc;
 
 use serde_json::{Map, Value, json};
 
+use chronik_model::IntoBTree;
+
 use super::manifest::{ADDED, DELETED, EXISTING, Entry, FieldSummary, ManifestFile};
 use super::metadata::{SPEC_ID, Snapshot};
 use super::{Binary, DataFile, FileContent, Metadata, Metrics, avro};
@@ -50,8 +52,7 @@ impl Manifests {
         if list == self.list {
             return Ok(self.clone());
         }
-        let known =
-            BTreeMap::from_iter(self.all.iter().map(|it| (&it.file.manifest_path, &it.live)));
+        let known: BTreeMap<_, _> = self.all.iter().map(|it| (&it.file.manifest_path, &it.live)).into_btree();
         let files = avro::read(&ManifestFile::schema(), &storage.get_named(&list)?);
         let files: Vec<ManifestFile> = files.map_err(|why| TableError::unusable(&list, why))?;
         let mut all = Vec::new();

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::TopicId;
+use chronik_model::{IntoBTree, TopicId};
 
 use super::Spec;
 use crate::group::consumer::Target;
@@ -38,7 +38,7 @@ pub(super) fn assign(spec: &Spec<'_>) -> Vec<Target> {
             cut.longer -= extra;
             let end = cut.next + cut.share + extra;
             if cut.next < end {
-                targets[index].insert(*topic, (cut.next..end).collect());
+                targets[index].insert(*topic, (cut.next..end).into_btree());
             }
             cut.next = end;
         }
@@ -62,5 +62,5 @@ fn cuts(spec: &Spec<'_>) -> BTreeMap<TopicId, Cut> {
         };
         (topic, cut)
     };
-    subscribers.into_iter().map(cut).collect()
+    subscribers.into_iter().map(cut).into_btree()
 }

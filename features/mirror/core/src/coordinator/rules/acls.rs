@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use chronik_client_core::calls::Acl;
 use chronik_client_core::{Answer, BrokerError, calls};
-use chronik_model::{ErrorCode, mutant};
+use chronik_model::{IntoBTree, ErrorCode, mutant};
 use chronik_protocol::own::mirror::{Mirrored, Phase};
 
 use super::{AT_ONCE, Rules, digest};
@@ -105,7 +105,7 @@ async fn apply(
     let refusal = create_acls(&mirror.here, &grants).await.err();
     delete_acls(&mirror.here, &old_grants).await?;
     delete_acls(&mirror.here, &old_denials).await?;
-    let kept: BTreeSet<_> = wanted.iter().map(digest).collect();
+    let kept: BTreeSet<_> = wanted.iter().map(digest).into_btree();
     let release = |state: &mut State| {
         state.acls.retain(|it| kept.contains(it));
         Ok(Vec::new())
@@ -124,7 +124,7 @@ fn narrowed<'a>(acls: &BTreeSet<Acl>, topics: impl Iterator<Item = &'a str>) -> 
             ..it.clone()
         })
     };
-    topics.flat_map(of_topic).collect()
+    topics.flat_map(of_topic).into_btree()
 }
 
 /// All ACLs that one broker has; `None` without an authorizer.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client_core::calls;
-use chronik_model::ErrorCode;
+use chronik_model::{IntoBTree, ErrorCode};
 
 use super::digest;
 use crate::coordinator::{Attempt, MirrorCoordinator, State};
@@ -31,8 +31,8 @@ pub(super) async fn follow(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
     };
     mirror.change(claim).await?;
     let (stored, mut notes) = (mirror.stored(), Vec::new());
-    let mut kept: BTreeSet<_> = wanted.keys().map(digest).collect();
-    let all: BTreeSet<_> = wanted.keys().chain(present.keys()).collect();
+    let mut kept: BTreeSet<_> = wanted.keys().map(digest).into_btree();
+    let all: BTreeSet<_> = wanted.keys().chain(present.keys()).into_btree();
     for quota in all
         .into_iter()
         .filter(|it| wanted.get(it) != present.get(it))

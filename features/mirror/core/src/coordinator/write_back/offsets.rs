@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_client_core::calls::{self, CommittedOffset};
-use chronik_model::{ErrorCode, TopicName};
+use chronik_model::{IntoBTree, ErrorCode, TopicName};
 use chronik_protocol::own::handover::CopiedOffset;
 
 use crate::coordinator::ends::Key;
@@ -45,7 +45,7 @@ pub(super) async fn copy(
             return Ok(left);
         }
         let there = theirs.get(&group).into_iter().flatten();
-        let there: BTreeMap<_, _> = there.map(|it| (key(it), it.offset.0)).collect();
+        let there: BTreeMap<_, _> = there.map(|it| (key(it), it.offset.0)).into_btree();
         let (mut changed, mut is_ahead) = (Vec::new(), false);
         for offset in offsets {
             let (key, here) = (key(&offset), offset.offset.0);

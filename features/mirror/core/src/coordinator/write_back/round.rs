@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_client_core::calls::{self, ACKS_ALL, IsolationLevel};
 use chronik_model::batch::{ProducerState, batches};
-use chronik_model::{ErrorCode, Offset, ProducerEpoch, ProducerId, mutant};
+use chronik_model::{IntoBTree, ErrorCode, Offset, ProducerEpoch, ProducerId, mutant};
 
 use super::parcel::{Limits, Parcel};
 use super::route::Route;
@@ -76,7 +76,7 @@ impl Round {
         let mut theirs: BTreeMap<_, _> = same
             .flat_map(|it| LocatedPartition::there(it.1))
             .map(|it| (it.key(), it))
-            .collect();
+            .into_btree();
         let (stored, mut pairs) = (mirror.stored(), BTreeMap::new());
         for here in LocatedPartition::here(&ours) {
             let key = here.key();
@@ -215,7 +215,7 @@ impl Round {
             .iter()
             .map(LocatedPartition::key)
             .zip(answers)
-            .collect();
+            .into_btree();
         let mut positions = mirror.written.borrow_mut();
         for (key, parcel) in parcels {
             let at = positions.entry(key.clone()).or_default();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::IntoBTree;
 use chronik_model::rights::Operation::Describe;
 use serde_json::json;
 
@@ -100,7 +101,7 @@ pub(super) fn versions(step: &mut Step<'_>) -> Answer {
 }
 
 pub(super) fn subjects_of_id(step: &mut Step<'_>) -> Answer {
-    let subjects: BTreeSet<&str> = of_id(step)?.iter().map(|it| &*it.subject).collect();
+    let subjects: BTreeSet<&str> = of_id(step)?.iter().map(|it| &*it.subject).into_btree();
     answer(&step.request.page(subjects.into_iter(), ALL)?)
 }
 
@@ -116,7 +117,7 @@ pub(super) fn ids_of_guid(step: &mut Step<'_>) -> Answer {
     let versions = versions
         .iter()
         .filter(|it| step.occasion.rights.reads(step.image, it));
-    let ids: BTreeSet<_> = versions.map(|it| (it.context(), it.id)).collect();
+    let ids: BTreeSet<_> = versions.map(|it| (it.context(), it.id)).into_btree();
     let ids = ids
         .iter()
         .map(|(context, id)| json!({"context": context, "id": id}));
@@ -130,7 +131,7 @@ pub(super) fn referrers(step: &mut Step<'_>) -> Answer {
         .image
         .referrers(version)
         .filter(|it| is_listed(step, it));
-    let ids: BTreeSet<i32> = referrers.map(|it| it.id).collect();
+    let ids: BTreeSet<i32> = referrers.map(|it| it.id).into_btree();
     answer(&step.request.page(ids.into_iter(), ALL)?)
 }
 
@@ -138,7 +139,7 @@ pub(super) fn contexts(step: &mut Step<'_>) -> Answer {
     let prefix = step.request.parameter("contextPrefix").unwrap_or_default();
     let (image, rights) = (step.image, step.occasion.rights);
     let seen = image.all().filter(|it| rights.sees(&it.subject));
-    let mut contexts: BTreeSet<&str> = seen.map(Version::context).collect();
+    let mut contexts: BTreeSet<&str> = seen.map(Version::context).into_btree();
     contexts.insert(DEFAULT_CONTEXT);
     if rights.has(Describe, None) {
         contexts.extend(image.contexts());

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::IntoBTree;
 use chronik_model::rights::Operation::Describe;
 use chronik_schema::{Rules, SchemaError, SchemaTags};
 use serde::Deserialize;
@@ -86,7 +87,7 @@ pub(super) fn change(step: &mut Step<'_>) -> Answer {
 
 /// The records and fields that have a tag of `findTags`, or any for `*`.
 pub(super) fn found(step: &Step<'_>, version: &Version) -> Result<Vec<SchemaTags>, Refusal> {
-    let wanted: BTreeSet<_> = step.request.parameters("findTags").collect();
+    let wanted: BTreeSet<_> = step.request.parameters("findTags").into_btree();
     if wanted.is_empty() {
         return Ok(Vec::new());
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use chronik_model::IntoBTree;
 use chronik_model::rights::Operation::Describe;
 use chronik_protocol::own::registry::CallAnswer;
 use serde::Deserialize;
@@ -97,7 +98,7 @@ impl Relay<'_> {
         let subjects: Option<Vec<String>> = self.find("/subjects?deleted=true".to_owned())?;
         let seen = subjects.iter().flatten().filter(|it| rights.sees(it));
         let used = seen.map(|it| subject::context_of(it));
-        let mut contexts: BTreeSet<_> = used.chain([DEFAULT_CONTEXT]).collect();
+        let mut contexts: BTreeSet<_> = used.chain([DEFAULT_CONTEXT]).into_btree();
         contexts.retain(|it| it.starts_with(request.parameter("contextPrefix").unwrap_or("")));
         Ok(to_json(&request.page(contexts.iter(), usize::MAX)?))
     }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::IntoBTree;
+
 use super::{Body, Field, Kind, Node, Primitive, Schema};
 use crate::error::{PayloadError, SchemaError, shortened};
 use crate::json::Json;
@@ -88,7 +90,7 @@ impl Checker<'_> {
         depth: usize,
     ) -> Result<bool, PayloadError> {
         self.budget.spend(members.len() as u64)?;
-        let given: BTreeMap<_, _> = members.iter().map(|(key, it)| (key, it)).collect();
+        let given: BTreeMap<_, _> = members.iter().map(|(key, it)| (key, it)).into_btree();
         let parts = fields.iter().map(|it| {
             let value = given.get(&it.name).copied();
             (&it.node, value.or(it.default.as_ref()))

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::IntoBTree;
+
 use super::binary::{Reader, write_bytes, write_count, write_long};
 use super::choice::{Choice, MARK, is_choice};
 use super::logical::{DURATION_PARTS, Logical};
@@ -269,7 +271,7 @@ impl<'a> Encoder<'a> {
 
     fn record(&mut self, fields: &[Field], members: &[(String, Json)], depth: usize) -> Encoded {
         self.budget.spend((fields.len() + members.len()) as u64)?;
-        let mut given: BTreeMap<_, _> = members.iter().map(|(key, it)| (key, it)).collect();
+        let mut given: BTreeMap<_, _> = members.iter().map(|(key, it)| (key, it)).into_btree();
         let values: Vec<_> = fields.iter().map(|it| given.remove(&it.name)).collect();
         if let Some(unknown) = given
             .keys()

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::IntoBTree;
+
 use super::logical::Logical;
 use super::{Body, Definition, Field, Kind, Name, Node, Properties, Schema};
 use crate::error::SchemaError;
@@ -93,7 +95,7 @@ impl Schema {
             schema: self,
             normalize,
             is_canonical: false,
-            known: self.imported.iter().copied().collect(),
+            known: self.imported.iter().copied().into_btree(),
         };
         Some(printer.node(&self.root, "", MAX_DEPTH)?.to_string())
     }

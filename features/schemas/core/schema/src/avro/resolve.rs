@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
+
 use super::{Body, Definition, Field, Kind, Node, Primitive, Schema};
 use crate::compatibility::{Direction, Finding, MAX_FINDINGS};
 use crate::error::shortened;
@@ -172,7 +174,7 @@ impl<'a> Resolver<'a> {
     }
 
     fn fields(&mut self, fields: &'a [Field], written: &'a [Field]) -> Vec<Finding> {
-        let written: BTreeMap<_, _> = written.iter().map(|it| (&it.name, it)).collect();
+        let written: BTreeMap<_, _> = written.iter().map(|it| (&it.name, it)).into_btree();
         self.spend(ENTRY_STEPS * written.len());
         let mut findings = Vec::new();
         for field in fields {
@@ -200,7 +202,7 @@ impl<'a> Resolver<'a> {
         written: &[String],
     ) -> Option<Finding> {
         self.spend(ENTRY_STEPS * (symbols.len() + written.len()));
-        let known: BTreeSet<_> = symbols.iter().collect();
+        let known: BTreeSet<_> = symbols.iter().into_btree();
         let missing = written.iter().filter(|it| !known.contains(it));
         let missing: Vec<_> = missing.take(MAX_FINDINGS).map(|it| shortened(it)).collect();
         if missing.is_empty() || default.is_some_and(|it| known.contains(it)) {

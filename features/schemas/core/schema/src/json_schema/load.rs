@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
+
 use super::documents::{Documents, Draft, Place, dynamic_anchor};
 use super::node::{
     Arrays, Bounds, Combine, Graph, Id, Node, Numbers, Objects, Rest, Slot, Texts, canonical,
@@ -289,7 +291,7 @@ impl<'a> Loader<'a> {
             );
         }
         let values = self.typed("enum", "an array", Json::as_array);
-        parts.extend(values.map(|it| Node::Enum(it.iter().map(|it| self.value(it)).collect())));
+        parts.extend(values.map(|it| Node::Enum(it.iter().map(|it| self.value(it)).into_btree())));
         for combine in [Combine::All, Combine::Any, Combine::One] {
             parts.extend(self.combined(combine));
         }

@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
+
 use super::types::{EnumId, Field, Form, Kind, Label, Message, MessageId, Types};
 use super::wire::Scalar;
 use crate::compatibility::MAX_FINDINGS;
@@ -72,10 +74,10 @@ impl<'a> Comparison<'a> {
             all.filter(|(it, _)| it.is_own && it.form != Form::Entry)
                 .map(|(it, id)| (it.local_name(), id))
         };
-        let readable: BTreeMap<_, _> = own(self.reader).collect();
+        let readable: BTreeMap<_, _> = own(self.reader).into_btree();
         let fields = self.writer.messages.iter().flat_map(|it| &it.fields);
         let groups = fields.filter(|it| matches!(it.kind, Kind::Group(_)));
-        let groups: BTreeSet<_> = groups.filter_map(|it| it.kind.message()).collect();
+        let groups: BTreeSet<_> = groups.filter_map(|it| it.kind.message()).into_btree();
         for (name, written) in own(self.writer) {
             let has_parent = name
                 .rsplit_once('.')
@@ -115,8 +117,8 @@ impl<'a> Comparison<'a> {
         };
         let oneofs: BTreeSet<_> = fields(reader)
             .filter_map(|it| reader.oneof_name(it))
-            .collect();
-        let numbers: BTreeMap<_, _> = fields(reader).map(|it| (&it.name, it.number)).collect();
+            .into_btree();
+        let numbers: BTreeMap<_, _> = fields(reader).map(|it| (&it.name, it.number)).into_btree();
         for written in fields(writer) {
             let (read, path) = (find(reader, written.number), &path(writer, written));
             if let Some(oneof) = writer.oneof_name(written).filter(|it| oneofs.contains(it))
@@ -273,7 +275,7 @@ impl<'a> Comparison<'a> {
         if reader.name != writer.name || !self.seen_enums.insert((read, written)) {
             return;
         }
-        let numbers: BTreeMap<_, _> = reader.symbols.iter().map(|it| (&it.1, it.0)).collect();
+        let numbers: BTreeMap<_, _> = reader.symbols.iter().map(|it| (&it.1, it.0)).into_btree();
         for (old, symbol) in &writer.symbols {
             if let Some(new) = numbers.get(symbol).filter(|it| *it != old) {
                 let reason =

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
+
 use super::descriptor::{self, ENUM, File, GROUP, MESSAGE, REPEATED, REQUIRED, camel_case, join};
 use super::read::MAX_NAME_BYTES;
 use super::tokens::{escape, is_word, unescape};
@@ -219,7 +221,7 @@ impl Linker {
     ) -> Result<(), SchemaError> {
         let scope = self.types[id].name.clone();
         let mut numbers = BTreeMap::new();
-        let mut names: BTreeSet<_> = message.reserved_names.iter().cloned().collect();
+        let mut names: BTreeSet<_> = message.reserved_names.iter().cloned().into_btree();
         for oneof in &message.oneofs {
             full_name(&scope, &oneof.name)?;
         }

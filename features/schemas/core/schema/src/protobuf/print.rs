@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
+
 use super::descriptor::{
     Enum, Field, File, GROUP, Message, REPEATED, REQUIRED, Range, Service, camel_case, entry_name,
     join,
@@ -49,8 +51,8 @@ pub(super) fn file(file: &File, options: &Options, style: Style) -> Result<Strin
         out.line(&format!("package {};", file.package))?;
     }
     out.gap();
-    let public: BTreeSet<_> = file.public_imports.iter().collect();
-    let weak: BTreeSet<_> = file.weak_imports.iter().collect();
+    let public: BTreeSet<_> = file.public_imports.iter().into_btree();
+    let weak: BTreeSet<_> = file.weak_imports.iter().into_btree();
     let mut imports = out.ordered(file.imports.iter().zip(0..), |it| it.0);
     if style == Style::Canonical {
         imports.dedup_by_key(|it| it.0);
@@ -112,12 +114,12 @@ impl Printer<'_> {
         let maps: BTreeSet<_> = lists
             .filter(|it| it.type_name == full(&entry_name(&it.name)))
             .map(|it| &it.type_name)
-            .collect();
+            .into_btree();
         let groups = fields
             .iter()
             .chain(extensions)
             .filter(|it| it.kind == GROUP);
-        let groups: BTreeSet<_> = groups.map(|it| &it.type_name).collect();
+        let groups: BTreeSet<_> = groups.map(|it| &it.type_name).into_btree();
         let mut scope = Scope {
             name,
             declared: Vec::new(),

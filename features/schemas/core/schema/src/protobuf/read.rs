@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 
 use prost::Message;
 
+use chronik_model::IntoBTree;
+
 use super::builtin;
 use super::descriptor::File;
 use super::parse::{self, NO_EDITIONS, Source};
@@ -111,7 +113,7 @@ pub(super) fn imports(
 
         files.push(File { name, ..read });
     }
-    let mut known: BTreeSet<_> = given.iter().map(|it| it.name.to_owned()).collect();
+    let mut known: BTreeSet<_> = given.iter().map(|it| it.name.to_owned()).into_btree();
     let mut wanted: Vec<_> = files.iter().flat_map(|it| it.imports.clone()).collect();
     for name in &file.imports {
         if rules == Rules::New && !known.contains(name) && !builtin::is_left_out_by_clients(name) {
