@@ -233,6 +233,9 @@ fn invocation(mut cli: Cli) -> Result<Invocation, clap::Error> {
 /// The commit of the sources, with `-dirty` if they differ from it, or `unknown`.
 pub(crate) const COMMIT: &str = env!("BUILT_FROM");
 
+/// Whether this is a build like `--release`, and not that of plain `cargo build`.
+pub(crate) const IS_OPTIMIZED: bool = !cfg!(debug_assertions);
+
 /// Our version, the release of Kafka whose protocol is spoken, and [`COMMIT`]. Scripts count its words, so new ones go last.
 pub(crate) const VERSION_LINE: &str = concat!(
     env!("CARGO_PKG_VERSION"),

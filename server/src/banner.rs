@@ -17,6 +17,9 @@ use crate::{args, ephemeral};
 /// The end of the last line that a server logs when it starts.
 pub(crate) const STARTED: &str = "Kafka Server started";
 
+/// What a server says that was built without optimization.
+const UNOPTIMIZED: &str = "this build is not optimized, and several times slower. For load, use: cargo install --locked --path server";
+
 /// Facts about a server that has just started.
 #[derive(Debug)]
 pub(crate) struct Banner<'a> {
@@ -50,6 +53,7 @@ pub(crate) struct Banner<'a> {
     pub(crate) has_authorizer: bool,
     /// This process is in a container.
     pub(crate) in_container: bool,
+    pub(crate) is_optimized: bool,
     /// Time since the process was started.
     pub(crate) ready_after: Duration,
 }
@@ -77,6 +81,7 @@ pub(crate) fn announce(ready: &Ready<'_>) {
         has_authorizer: Authorizer::of(&config.static_broker).is_some(),
         // The stdout of an ephemeral server has one line.
         in_container: config.in_container && !config.is_ephemeral,
+        is_optimized: args::IS_OPTIMIZED,
         ready_after: ready.after,
     };
     banner.announce(ready.to_people || args::is_bare_cargo_run());
@@ -108,6 +113,9 @@ impl Banner<'_> {
                 ready_ms = u64::try_from(self.ready_after.as_millis()).unwrap_or(u64::MAX),
                 "ready"
             );
+            if !self.is_optimized {
+                log!(INFO, "{UNOPTIMIZED}");
+            }
         }
         if self.has_authorizer {
             log!(INFO, "ACLs decide who may read and write");
@@ -232,6 +240,9 @@ impl fmt::Display for Banner<'_> {
         }
         if let Some(catalog) = catalog {
             writeln!(f, "  catalog {catalog}   /v1/config")?;
+        }
+        if !self.is_optimized {
+            writeln!(f, "  note    {UNOPTIMIZED}")?;
         }
         write!(f, "  ready in {} ms.", self.ready_after.as_millis())?;
         self.suggest_commands(f)
@@ -413,6 +424,7 @@ mod tests {
             tls: &[],
             has_authorizer: false,
             in_container: false,
+            is_optimized: true,
             ready_after: Duration::from_micros(41_900),
         }
     }
@@ -451,6 +463,14 @@ mod tests {
         );
         assert!(text.contains("http://127.0.0.1:1 "), "{text}");
         assert!(text.contains("produce hello -X 192.0.2.1:9192\n"), "{text}");
+    }
+
+    #[test]
+    fn an_unoptimized_build_names_the_optimized_one() {
+        let mut banner = banner(&[], "127.0.0.1:1");
+        banner.is_optimized = false;
+        assert!(banner.to_string().contains("not optimized"), "{banner}");
+        assert!(banner.to_string().contains("cargo install"), "{banner}");
     }
 
     #[test]

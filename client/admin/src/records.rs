@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_client::{Client, ClientError, ClientResult, now_ms};
 use chronik_client_core::calls::{self, EARLIEST, LATEST, PartitionName};
-use chronik_model::{IntoBTree, ErrorCode, Offset, TopicName, calendar};
+use chronik_model::{ErrorCode, IntoBTree, Offset, TopicName, calendar};
 use chronik_status::config::DeletedRange;
 use serde::Serialize;
 

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_client::{Client, ClientResult, KeyValue, OrRefused, list_offset};
 use chronik_client_core::calls::{self, EARLIEST, LATEST, Topic, wire_name};
 use chronik_client_core::{Answer, Call, Target};
-use chronik_model::{IntoBTree, ErrorCode, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::DeleteTopicsRequest;
 use chronik_protocol::own::OwnRequest;

@@ -9,8 +9,8 @@ use chronik_client::{
 };
 use chronik_client_core::calls::{self, PartitionName, TransactionState};
 use chronik_client_core::{BrokerError, Target};
-use chronik_model::{IntoBTree, 
-    ErrorCode, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicName, calendar,
+use chronik_model::{
+    ErrorCode, IntoBTree, Offset, PartitionIndex, ProducerEpoch, ProducerId, TopicName, calendar,
 };
 use clap::Args;
 use serde::Serialize;

@@ -27,13 +27,13 @@ pub trait Call {
     }
 
     /// Reads the body of the response, within limits that let a server call a broker that it does not trust.
-    fn read_body(&self, mut body: Bytes, version: i16) -> Result<Self::Answer, DecodeError> {
+    fn read_body(&self, mut body: Bytes, version: i16) -> Result<Self::Answer, String> {
         // Chronik's own answers stay bytes, for a reader with limits of its own.
         let response = match ApiKey::from_i16(Self::Request::KEY).is_some_and(ApiKey::is_own) {
-            true => Decodable::decode(&mut body, version)?,
-            false => decode_answer(&body, version)?,
+            true => Decodable::decode(&mut body, version).map_err(DecodeError::from),
+            false => decode_answer(&body, version),
         };
-        Ok(self.answer(response))
+        Ok(self.answer(response.map_err(|error| error.to_string())?))
     }
 }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicName};
 
 use crate::calls::{self, CoordinatorKind, IfMissing, Metadata, Topic};
-use crate::{Backoff, Brokers, Call, RouteError, Transport};
+use crate::{Backoff, Brokers, Call, Exchange, PendingCall, RouteError, Transport};
 
 /// A client of one cluster. Calls may run side by side if the transport allows it.
 ///
@@ -65,6 +65,12 @@ impl<T: Transport> KafkaClient<T> {
 
     /// Sends a call once. After a failure the next call looks for the target anew.
     pub async fn call<C: Call>(&self, target: &Target, call: &C) -> Result<C::Answer, T::Error> {
+        let call = PendingCall::new(call, T::read_body);
+        Box::pin(self.exchange(target, &call)).await?;
+        Ok(call.into_answer())
+    }
+
+    async fn exchange(&self, target: &Target, call: &dyn Exchange) -> Result<(), T::Error> {
         let send = async |lease: &mut _| self.transport.send(lease, call).await;
         self.on_connection(target, send).await
     }
@@ -115,6 +121,13 @@ impl<T: Transport> KafkaClient<T> {
     /// Asks whoever answers. A kept connection may lead to a broker that has died since. Another one is asked then, so the call must
     /// be harmless to repeat.
     pub async fn ask_any<C: Call>(&self, call: &C) -> Result<C::Answer, T::Error> {
+        let call = PendingCall::new(call, T::read_body);
+        Box::pin(self.exchange_with_any(&call)).await?;
+        Ok(call.into_answer())
+    }
+
+    /// [`Self::ask_any`] for a call without its types.
+    pub async fn exchange_with_any(&self, call: &dyn Exchange) -> Result<(), T::Error> {
         match self.send_to(None, call).await {
             Err(error) if self.transport.was_stale(&error) => self.send_to(None, call).await,
             answer => answer,
@@ -128,19 +141,18 @@ impl<T: Transport> KafkaClient<T> {
         if_missing: IfMissing,
     ) -> Result<Metadata, T::Error> {
         let call = calls::metadata(topics, if_missing);
+        let call = PendingCall::new(&call, T::read_body);
         let is_of_topics = topics.is_none_or(|it| !it.is_empty());
         let first = self
             .routes
             .borrow_mut()
             .refused_by
             .take_if(|_| is_of_topics);
-        let metadata = if first.is_some_and(|it| self.known_brokers().contains_key(&it))
-            && let Ok(metadata) = self.send_to(first, &call).await
-        {
-            metadata
-        } else {
-            self.ask_any(&call).await?
-        };
+        let is_known = first.is_some_and(|it| self.known_brokers().contains_key(&it));
+        if !is_known || self.send_to(first, &call).await.is_err() {
+            self.exchange_with_any(&call).await?;
+        }
+        let metadata = call.into_answer();
         let routes = &mut *self.routes.borrow_mut();
         routes.brokers = Arc::new(metadata.brokers.clone());
         routes.controller = metadata.controller;
@@ -281,11 +293,7 @@ impl<T: Transport> KafkaClient<T> {
     }
 
     /// Sends without a search for the broker, so that the search itself can use it.
-    async fn send_to<C: Call>(
-        &self,
-        node: Option<NodeId>,
-        call: &C,
-    ) -> Result<C::Answer, T::Error> {
+    async fn send_to(&self, node: Option<NodeId>, call: &dyn Exchange) -> Result<(), T::Error> {
         self.routes.borrow_mut().answered_last = None;
         let mut lease = self.transport.acquire(node, &self.known_brokers()).await?;
         let answer = self.transport.send(&mut lease, call).await;

@@ -13,6 +13,7 @@ mod call;
 pub mod calls;
 mod client;
 mod error;
+mod exchange;
 mod retry;
 mod session;
 mod transport;
@@ -24,6 +25,7 @@ pub use client::{KafkaClient, Target};
 pub use error::{
     Answer, BrokerError, ErrorClass, RouteError, check, is_transient, is_unknown_topic,
 };
+pub use exchange::{ApiFacts, Exchange, PendingCall, ReadBody};
 pub use retry::Backoff;
 pub use session::FetchSession;
 pub use transport::{Brokers, LocalMetadata, Transport};

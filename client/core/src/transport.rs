@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_model::{Mono, NodeId, PartitionIndex, TopicName};
 
-use crate::{BrokerAddress, Call, RouteError};
+use crate::{BrokerAddress, Call, Exchange, RouteError};
 
 /// The live brokers, with the addresses that they give out.
 pub type Brokers = BTreeMap<NodeId, BrokerAddress>;
@@ -25,11 +26,9 @@ pub trait Transport {
         brokers: &Brokers,
     ) -> Result<Self::Lease, Self::Error>;
     /// Sends a call once, in the highest version that both sides speak.
-    async fn send<C: Call>(
-        &self,
-        lease: &mut Self::Lease,
-        call: &C,
-    ) -> Result<C::Answer, Self::Error>;
+    async fn send(&self, lease: &mut Self::Lease, call: &dyn Exchange) -> Result<(), Self::Error>;
+    /// Reads the body of a response. The transport decides how far its brokers are trusted.
+    fn read_body<C: Call>(call: &C, body: Bytes, version: i16) -> Result<C::Answer, String>;
     /// Keeps the connection for the next call, or closes it.
     fn release(&self, lease: Self::Lease, has_failed: bool);
     /// Whether this error of the last call may only mean that its connection had died while it was kept.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::{IntoBTree, ErrorCode};
+use chronik_model::{ErrorCode, IntoBTree};
 use chronik_protocol::api::{Api, Versions};
 use chronik_protocol::messages::ApiVersionsRequest;
 use chronik_protocol::own::OWN_CLIENT;
@@ -38,13 +38,13 @@ impl BrokerVersions {
 
     /// Those of one API; `None` if the broker lacks it.
     #[must_use]
-    pub fn of<A: Api>(&self) -> Option<Versions> {
-        self.0.get(&A::KEY).copied()
+    pub fn of(&self, key: i16) -> Option<Versions> {
+        self.0.get(&key).copied()
     }
 
     /// The highest of `ours` that the broker speaks.
     #[must_use]
     pub fn highest<A: Api>(&self, ours: Versions) -> Option<i16> {
-        ours.highest_common(self.of::<A>()?)
+        ours.highest_common(self.of(A::KEY)?)
     }
 }

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use chronik_client_core::calls::{ByPartition, IfMissing, PartitionName, Topic};
 use chronik_client_core::{
-    BrokerAddress, BrokerError, BrokerVersions, Call, KafkaClient, RouteError, Target,
-    is_transient, is_unknown_topic,
+    BrokerAddress, BrokerError, BrokerVersions, Call, Exchange, KafkaClient, PendingCall,
+    RouteError, Target, is_transient, is_unknown_topic,
 };
 use chronik_executor::block_on;
 use chronik_model::{NodeId, PartitionIndex, TopicName};
 use chronik_protocol::api::Api;
 use chronik_status::ClusterStatus;
 
-use crate::connection::Connection;
+use crate::connection::{Connection, read_body};
 use crate::error::{ClientError, ClientResult, check};
 use crate::login::Login;
 use crate::retry::Retry;
@@ -72,7 +72,9 @@ impl Client {
         request: &C,
         timeout: Duration,
     ) -> ClientResult<C::Answer> {
-        self.on_connection(&target, |it| it.call(request, timeout))
+        let call = PendingCall::new(request, read_body);
+        self.with_connection(&target, &mut |it| it.carry(&call, timeout))?;
+        Ok(call.into_answer())
     }
 
     /// Calls again for up to [`Self::timeout`] while the outcome `is_retriable`, and looks for the target anew each time.
@@ -82,7 +84,12 @@ impl Client {
         request: &C,
         is_retriable: impl Fn(&ClientResult<C::Answer>) -> bool,
     ) -> ClientResult<C::Answer> {
-        block_on((self.0).call_with_retries(&target, request, self.timeout(), is_retriable))
+        Retry::within(self.timeout()).repeat(is_retriable, |is_repeat| {
+            if is_repeat {
+                self.0.forget(&target);
+            }
+            self.call(target.clone(), request)
+        })
     }
 
     /// Whether the broker knows requests of this kind.
@@ -293,7 +300,13 @@ impl Client {
 
     /// See [`KafkaClient::ask_any`]: the request must be harmless to repeat.
     pub fn ask_any<C: Call>(&mut self, request: &C) -> ClientResult<C::Answer> {
-        block_on(self.0.ask_any(request))
+        let call = PendingCall::new(request, read_body);
+        self.exchange_with_any(&call)?;
+        Ok(call.into_answer())
+    }
+
+    fn exchange_with_any(&self, call: &dyn Exchange) -> ClientResult<()> {
+        block_on(self.0.exchange_with_any(call))
     }
 
     fn on_connection<T>(
@@ -301,6 +314,20 @@ impl Client {
         target: &Target,
         work: impl FnOnce(&mut Connection) -> ClientResult<T>,
     ) -> ClientResult<T> {
+        let (mut work, mut done) = (Some(work), None);
+        self.with_connection(target, &mut |it| {
+            done = work.take().map(|work| work(it)).transpose()?;
+            Ok(())
+        })?;
+        Ok(done.expect("work that has succeeded has a result"))
+    }
+
+    /// Not generic, so that the routing is compiled here, and not in each crate that makes a call.
+    fn with_connection(
+        &self,
+        target: &Target,
+        work: &mut dyn FnMut(&mut Connection) -> ClientResult<()>,
+    ) -> ClientResult<()> {
         block_on(self.0.on_connection(target, async |it| work(&mut it.1)))
     }
 }

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use chronik_client_core::{BrokerAddress, BrokerVersions, Call};
+use chronik_client_core::{ApiFacts, BrokerAddress, BrokerVersions, Call, Exchange, PendingCall};
 use chronik_protocol::ApiKey;
 use chronik_protocol::api::{Api, Versions};
 use chronik_protocol::header::response_header_version;
@@ -91,11 +91,20 @@ impl Connection {
     /// # Errors
     /// The connection is of no use after any error but [`ClientError::Unsupported`].
     pub fn call<C: Call>(&mut self, request: &C, timeout: Duration) -> ClientResult<C::Answer> {
-        let version = self.version_among::<C::Request>(request.versions())?;
+        let call = PendingCall::new(request, read_body);
+        self.carry(&call, timeout)?;
+        Ok(call.into_answer())
+    }
+
+    /// [`Self::call`] for a call without its types.
+    pub(crate) fn carry(&mut self, call: &dyn Exchange, timeout: Duration) -> ClientResult<()> {
+        let api = call.api();
+        let version = self.version_for(api)?;
         self.get_ready(timeout)?;
-        let answer = self.round_trip(request.request(), version, timeout);
-        let answer = self.take_answer(answer, C::Request::KEY, version)?;
-        Ok(request.answer(self.decode::<C::Request>(answer, version)?))
+        let body = self.encode(call, version)?;
+        let answer = self.round_trip(api, version, &body, timeout);
+        let answer = self.take_answer(answer, api.key, version)?;
+        self.decode(call, answer, version)
     }
 
     /// Sends the encoded body of a request, and returns that of its answer.
@@ -110,17 +119,18 @@ impl Connection {
         timeout: Duration,
     ) -> ClientResult<Bytes> {
         self.get_ready(timeout)?;
-        let deadline = system::now() + timeout;
-        let api = ApiKey::from_i16(key).map_or("a request", ApiKey::name);
-        let answer = self
-            .write_body(key, version, body, deadline)
-            .and_then(|()| self.read_answer(deadline))
-            .map_err(|error| self.broken_in(api, false, &error, timeout));
-        let mut answer = self.take_answer(answer, key, version)?;
-        match ResponseHeader::decode(&mut answer, response_header_version(key, version)) {
-            Ok(_) => Ok(answer),
-            Err(error) => Err(self.broken_in(api, false, &invalid(&error.to_string()), timeout)),
-        }
+        let api = ApiFacts {
+            key,
+            name: ApiKey::from_i16(key).map_or("a request", ApiKey::name),
+            changes: false,
+            versions: Versions {
+                min: version,
+                max: version,
+            },
+        };
+        let answer = self.round_trip(api, version, body, timeout);
+        let answer = self.take_answer(answer, key, version)?;
+        self.without_header(api, answer, version)
     }
 
     /// The socket once more, for another thread to shut it down.
@@ -156,39 +166,48 @@ impl Connection {
     /// # Errors
     /// As [`Self::call`].
     pub(crate) fn send<A: Api>(&mut self, request: &A, timeout: Duration) -> ClientResult<()> {
-        let version = self.version_of::<A>()?;
+        let call = PendingCall::new(request, read_body);
+        let (api, version) = (call.api(), self.version_of::<A>()?);
         self.get_ready(timeout)?;
         self.trusted = Some(system::now());
-        self.write_request(request, version, system::now() + timeout)
-            .map_err(|error| self.broken::<A>(&error, timeout))
+        let body = self.encode(&call, version)?;
+        self.write_body(api.key, version, &body, system::now() + timeout)
+            .map_err(|error| self.broken(api, &error, timeout))
     }
 
     fn learn_versions(&mut self, timeout: Duration) -> ClientResult<()> {
         let call = BrokerVersions::ask();
-        let mut version = call.versions().max;
-        let mut answer = self.round_trip(call.request(), version, timeout)?;
+        let call = PendingCall::new(&call, read_body);
+        let api = call.api();
+        let mut ask = |version| {
+            let body = self.encode(&call, version)?;
+            self.round_trip(api, version, &body, timeout)
+        };
+        let mut version = api.versions.max;
+        let mut answer = ask(version)?;
         // The header of this answer is a correlation id alone.
         if BrokerVersions::is_too_new(&answer[CORRELATION_ID_BYTES..]) {
-            version = call.versions().min;
-            answer = self.round_trip(call.request(), version, timeout)?;
+            version = api.versions.min;
+            answer = ask(version)?;
         }
-        let versions = call.answer(self.decode::<ApiVersionsRequest>(answer, version)?);
+        self.decode(&call, answer, version)?;
         let what = format!("agree on versions with {}", self.address);
-        self.broker_versions = versions.or_refused(what)?;
+        self.broker_versions = call.into_answer().or_refused(what)?;
         Ok(())
     }
 
     /// Returns the answer from its header on.
-    fn round_trip<A: Api>(
+    fn round_trip(
         &mut self,
-        request: &A,
+        api: ApiFacts,
         version: i16,
+        body: &[u8],
         timeout: Duration,
     ) -> ClientResult<Bytes> {
         let deadline = system::now() + timeout;
-        self.write_request(request, version, deadline)
+        self.write_body(api.key, version, body, deadline)
             .and_then(|()| self.read_answer(deadline))
-            .map_err(|error| self.broken::<A>(&error, timeout))
+            .map_err(|error| self.broken(api, &error, timeout))
     }
 
     /// The version in which both sides speak an API.
@@ -196,35 +215,22 @@ impl Connection {
     /// # Errors
     /// [`ClientError::Unsupported`].
     pub fn version_of<A: Api>(&self) -> ClientResult<i16> {
-        self.version_among::<A>(A::VERSIONS)
+        self.version_for(ApiFacts::of::<A>(A::VERSIONS))
     }
 
     pub(crate) const fn broker_versions(&self) -> &BrokerVersions {
         &self.broker_versions
     }
 
-    fn version_among<A: Api>(&self, ours: Versions) -> ClientResult<i16> {
-        let theirs = self.broker_versions.of::<A>();
-        self.broker_versions
-            .highest::<A>(ours)
-            .ok_or_else(|| ClientError::Unsupported {
-                address: self.address.clone(),
-                api: A::NAME,
-                theirs: theirs.map_or_else(|| "none".to_owned(), |theirs| theirs.to_string()),
-                ours: ours.to_string(),
-            })
-    }
-
-    fn write_request<A: Api>(
-        &mut self,
-        request: &A,
-        version: i16,
-        deadline: Instant,
-    ) -> io::Result<()> {
-        self.correlation_id = self.correlation_id.wrapping_add(1);
-        let client_id = self.login.client_id();
-        let frame = encode_request(request, version, self.correlation_id, client_id)?;
-        self.stream.until(deadline).write_all(&frame)
+    fn version_for(&self, api: ApiFacts) -> ClientResult<i16> {
+        let theirs = self.broker_versions.of(api.key);
+        let common = theirs.and_then(|theirs| api.versions.highest_common(theirs));
+        common.ok_or_else(|| ClientError::Unsupported {
+            address: self.address.clone(),
+            api: api.name,
+            theirs: theirs.map_or_else(|| "none".to_owned(), |theirs| theirs.to_string()),
+            ours: api.versions.to_string(),
+        })
     }
 
     fn write_body(
@@ -263,25 +269,43 @@ impl Connection {
         }
     }
 
-    fn decode<A: Api>(&self, answer: Bytes, version: i16) -> ClientResult<A::Response> {
-        decode_answer::<A>(answer, version).map_err(|reason| ClientError::Malformed {
-            address: self.address.clone(),
-            api: A::NAME,
-            reason,
+    fn encode(&self, call: &dyn Exchange, version: i16) -> ClientResult<Bytes> {
+        call.write_body(version).map_err(|error| {
+            self.malformed(
+                call.api(),
+                format!("the request can not be encoded: {error}"),
+            )
         })
     }
 
-    fn broken<A: Api>(&self, error: &io::Error, timeout: Duration) -> ClientError {
-        self.broken_in(A::NAME, A::CHANGES, error, timeout)
+    fn decode(&self, call: &dyn Exchange, answer: Bytes, version: i16) -> ClientResult<()> {
+        let body = self.without_header(call.api(), answer, version)?;
+        let read = call.read_body(body, version);
+        read.map_err(|reason| self.malformed(call.api(), reason))
     }
 
-    fn broken_in(
+    fn without_header(
         &self,
-        api: &'static str,
-        changes: bool,
-        error: &io::Error,
-        timeout: Duration,
-    ) -> ClientError {
+        api: ApiFacts,
+        mut answer: Bytes,
+        version: i16,
+    ) -> ClientResult<Bytes> {
+        match ResponseHeader::decode(&mut answer, response_header_version(api.key, version)) {
+            Ok(_) => Ok(answer),
+            Err(error) => Err(self.malformed(api, error.to_string())),
+        }
+    }
+
+    fn malformed(&self, api: ApiFacts, reason: String) -> ClientError {
+        ClientError::Malformed {
+            address: self.address.clone(),
+            api: api.name,
+            reason,
+        }
+    }
+
+    fn broken(&self, facts: ApiFacts, error: &io::Error, timeout: Duration) -> ClientError {
+        let (api, changes) = (facts.name, facts.changes);
         let address = self.address.clone();
         if let Some(failure) = self.failure_of_tls(error) {
             failure
@@ -339,12 +363,21 @@ pub(crate) fn decode_answer<A: Api>(
     version: i16,
 ) -> Result<A::Response, String> {
     ResponseHeader::decode(&mut answer, A::Response::header_version(version))
-        .and_then(|_header| A::Response::decode(&mut answer, version))
-        .map_err(|error| error.to_string())
-        .and_then(|body| match answer.len() {
-            0 => Ok(body),
-            left => Err(format!("{left} bytes left over")),
-        })
+        .map_err(|error| error.to_string())?;
+    decode_body::<A>(answer, version)
+}
+
+/// Reads the body of an answer. Its user has chosen the broker, so it has no limits beside its length.
+pub(crate) fn read_body<C: Call>(call: &C, body: Bytes, version: i16) -> Result<C::Answer, String> {
+    Ok(call.answer(decode_body::<C::Request>(body, version)?))
+}
+
+fn decode_body<A: Api>(mut body: Bytes, version: i16) -> Result<A::Response, String> {
+    let response = A::Response::decode(&mut body, version).map_err(|error| error.to_string())?;
+    match body.len() {
+        0 => Ok(response),
+        left => Err(format!("{left} bytes left over")),
+    }
 }
 
 /// Reads a length and that many bytes. Beyond [`TRUSTED_BYTES`], memory grows with what arrives, not with what is announced.

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, Bytes, BytesMut};
 use chronik_client_core::calls::{self, CommittedOffset, wire_group, wire_name};
 use chronik_client_core::{Call, Target, is_transient};
-use chronik_model::{IntoBTree, ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use chronik_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use chronik_protocol::messages::{

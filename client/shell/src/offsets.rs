@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client_core::calls::{
-    self, ByPartition, Partition, PartitionName, ReadLimit,
-};
+use chronik_client_core::calls::{self, ByPartition, Partition, PartitionName, ReadLimit};
 use chronik_client_core::{Call, Target};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName};
 

@@ -43,11 +43,14 @@ impl Retry {
         may_pass: impl Fn(&T) -> bool,
         mut attempt: impl FnMut(bool) -> T,
     ) -> T {
-        let mut outcome = attempt(false);
-        while may_pass(&outcome) && self.again() {
-            outcome = attempt(true);
+        let mut is_repeat = false;
+        loop {
+            let outcome = attempt(is_repeat);
+            if !may_pass(&outcome) || !self.again() {
+                return outcome;
+            }
+            is_repeat = true;
         }
-        outcome
     }
 
     /// Pauses before another attempt; `false`, without a pause, when the time is used up.

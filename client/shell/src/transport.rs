@@ -4,10 +4,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use chronik_client_core::{BrokerAddress, Brokers, Call, LocalMetadata, Transport};
+use bytes::Bytes;
+use chronik_client_core::{BrokerAddress, Brokers, Call, Exchange, LocalMetadata, Transport};
 use chronik_model::{Mono, NodeId};
 
-use crate::connection::Connection;
+use crate::connection::{Connection, read_body};
 use crate::error::{ClientError, ClientResult};
 use crate::login::Login;
 use crate::system;
@@ -73,8 +74,12 @@ impl Transport for Sockets {
         Ok((node, Box::new(connection)))
     }
 
-    async fn send<C: Call>(&self, lease: &mut Self::Lease, call: &C) -> ClientResult<C::Answer> {
-        lease.1.call(call, self.timeout)
+    async fn send(&self, lease: &mut Self::Lease, call: &dyn Exchange) -> ClientResult<()> {
+        lease.1.carry(call, self.timeout)
+    }
+
+    fn read_body<C: Call>(call: &C, body: Bytes, version: i16) -> Result<C::Answer, String> {
+        read_body(call, body, version)
     }
 
     fn release(&self, (node, connection): Self::Lease, has_failed: bool) {

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::IntoBTree;
 use chronik_cli::CommandError;
 use chronik_cli::report::{Report, count, size, topics_by};
 use chronik_cli::transfer::work::Work;
+use chronik_model::IntoBTree;
 use serde_json::json;
 
 use crate::args::PruneArgs;

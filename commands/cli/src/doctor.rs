@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
-use chronik_model::IntoBTree;
 use chronik_client::{
     BrokerAddress, Client, ClientError, ClientResult, Connection, IfMissing, Login, ask_status,
     calls, name_transactions, now_ms, plain,
 };
+use chronik_model::IntoBTree;
 use chronik_status::{ClusterStatus, Finding, Level, examine};
 
 use crate::args::GlobalArgs;

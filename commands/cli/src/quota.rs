@@ -2,7 +2,7 @@
 
 use chronik_admin::quotas::{self, Entity};
 use chronik_client::{Client, ClientResult, KeyValue};
-use chronik_model::{IntoBTree, ErrorCode};
+use chronik_model::{ErrorCode, IntoBTree};
 use clap::{Args, Subcommand};
 
 use crate::args::parse_non_empty;

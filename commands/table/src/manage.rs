@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use chronik_model::IntoBTree;
 use chronik_cli::report::count;
 use chronik_cli::{GlobalArgs, Output, Prompt, tell};
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{
     Client, ClientError, ClientResult, IfMissing, Target, described, now_ms, plain,
 };
+use chronik_model::IntoBTree;
 use chronik_runtime::java::read_properties;
 use chronik_status::TableStatus;
 use chronik_table::{Change, FileName, Progress, Storage, Table, TableError, Version};

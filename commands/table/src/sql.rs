@@ -40,8 +40,9 @@ pub(crate) fn run(args: &SqlArgs, client: &mut Client, globals: &GlobalArgs) -> 
         .map_err(cannot_run)?;
     let all = client.all_topics()?;
     let topics: BTreeSet<_> = table_names(&args.query)
-            .into_iter()
-            .filter_map(|it| topic_named(&all, it)).into_btree();
+        .into_iter()
+        .filter_map(|it| topic_named(&all, it))
+        .into_btree();
     if topics.is_empty() {
         return Err(ClientError::Usage(
             "the query names no topic of the cluster. Write a name with . or - in double quotes, and see what is there with: topic list".to_owned(),

@@ -33,7 +33,10 @@ pub enum AlterAcls {
 pub(crate) fn alter(image: &MetadataImage, request: &AlterAcls) -> Outcome {
     let (lists, record): (Vec<Vec<Acl>>, fn(_) -> _) = match request {
         AlterAcls::Create(acls) => {
-            let new: BTreeSet<&Acl> = acls.iter().filter(|it| !image.acls.contains(it)).into_btree();
+            let new: BTreeSet<&Acl> = acls
+                .iter()
+                .filter(|it| !image.acls.contains(it))
+                .into_btree();
             let new = new.into_iter().cloned().collect();
             (vec![new], MetadataRecord::AclCreated)
         }

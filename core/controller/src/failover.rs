@@ -11,8 +11,8 @@ mod sessions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_model::{IntoBTree, 
-    BrokerEpoch, ErrorCode, Mono, NodeId, Now, Offset, TopicId, TopicPartition, mutant,
+use chronik_model::{
+    BrokerEpoch, ErrorCode, IntoBTree, Mono, NodeId, Now, Offset, TopicId, TopicPartition, mutant,
 };
 
 use crate::aside::Triage;

@@ -112,8 +112,11 @@ impl MetadataImage {
 impl Members {
     /// Checks the list that `leader` proposes after this one.
     pub(crate) fn check_change(&self, next: &Self, leader: NodeId) {
-        let [before, after] =
-            [self, next].map(|list| list.voters().map(|it| it.node_id).into_btree::<BTreeSet<_>>());
+        let [before, after] = [self, next].map(|list| {
+            list.voters()
+                .map(|it| it.node_id)
+                .into_btree::<BTreeSet<_>>()
+        });
         let changed = &before ^ &after;
         assert!(changed.len() <= 1, "two majorities need not overlap");
         assert!(

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::rng::Rng;
-use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId, mutant};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, NodeId, PartitionIndex, TopicId, mutant};
 
 use crate::image::{BrokerImage, MetadataImage, PartitionImage};
 use crate::record::{MetadataRecord, PartitionRecord};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::rng::Rng;
 use chronik_model::usage::STATE_LIMIT_KEY;
-use chronik_model::{IntoBTree, ErrorCode, NodeId, TopicId, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, TopicId, TopicName};
 
 use crate::controller::{Context, Outcome};
 use crate::image::{ConfigMap, MIN_INSYNC_REPLICAS, collision_key};

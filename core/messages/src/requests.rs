@@ -532,10 +532,7 @@ pub enum ShardReply {
         result: Result<Produced, ErrorCode>,
     },
     /// A batch of a Produce request without an answer is not in the log.
-    Unanswered {
-        ticket: Ticket,
-        error: ErrorCode,
-    },
+    Unanswered { ticket: Ticket, error: ErrorCode },
     /// All partitions of a [`FetchParts`] are read.
     Fetched {
         ticket: Ticket,

@@ -10,7 +10,9 @@ use chronik_model::config::{
     BrokerConfig, Layers, ShareConfig, TopicConfig, TopicTiering, max_request_bytes,
 };
 use chronik_model::rights::Operation::Describe;
-use chronik_model::{IntoBTree, BrokerEpoch, NodeId, PartitionIndex, ProducerId, TopicId, TopicPartition};
+use chronik_model::{
+    BrokerEpoch, IntoBTree, NodeId, PartitionIndex, ProducerId, TopicId, TopicPartition,
+};
 use chronik_security::authorizer::{Authorizer, Resource};
 use imbl::OrdMap;
 
@@ -281,7 +283,10 @@ impl ViewBuilder {
         let of_static = || BrokerConfig::resolve(&Layers::of_static(&self.static_broker));
         let version_of = |name: &String| Some((name.clone(), image.unopened_mirror_version(name)?));
         let mut view = ClusterView {
-            mirror_versions: image.mirrors().filter_map(|it| version_of(it.0)).into_btree(),
+            mirror_versions: image
+                .mirrors()
+                .filter_map(|it| version_of(it.0))
+                .into_btree(),
             image,
             is_current,
             voters: Arc::clone(&self.voters),

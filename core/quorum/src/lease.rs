@@ -149,7 +149,11 @@ impl Lease {
         }
         let heirs = self.heirs.values().flatten();
         Arc::new(ClusterView {
-            heirs: Arc::new(heirs.map(|(partition, heir)| (*partition, *heir)).into_btree()),
+            heirs: Arc::new(
+                heirs
+                    .map(|(partition, heir)| (*partition, *heir))
+                    .into_btree(),
+            ),
             ..ClusterView::clone(view)
         })
     }

@@ -127,7 +127,10 @@ impl Membership {
         let rival = self
             .seat()
             .filter(|it| it.directory.is_some() && it.directory != own.directory);
-        let addresses = others.chain(rival.map(|it| &it.quorum)).cloned().into_btree();
+        let addresses = others
+            .chain(rival.map(|it| &it.quorum))
+            .cloned()
+            .into_btree();
         out.push(Message::Peers(PeersInput::Greet(
             addresses,
             Box::new(self.hello().clone()),

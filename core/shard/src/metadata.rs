@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_controller::{LogEnd, MetadataDelta, PartitionNews, PartitionReport};
 use chronik_messages::{ClusterView, KnownTopics, Message, QuorumInput, ShardId, log_config};
-use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, Now, Offset, TopicPartition};
 use chronik_storage::LogSlot;
 
 use super::following::log_end;
@@ -249,7 +249,10 @@ fn affected(view: &ClusterView, delta: &MetadataDelta) -> BTreeSet<TopicPartitio
     let mut brokers = &delta.brokers_registered | &delta.brokers_changed;
     if delta.reset || brokers.contains(&own) {
         // This node may have logs of partitions that have moved away while it was down.
-        return image.partitions().map(|(partition, _)| partition).into_btree();
+        return image
+            .partitions()
+            .map(|(partition, _)| partition)
+            .into_btree();
     }
     brokers.extend(delta.changes_settings_of(own).then_some(own));
     let of_brokers = (!brokers.is_empty())

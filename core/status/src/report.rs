@@ -18,6 +18,9 @@ pub struct Report {
     /// The commit that it was built from; `None` from a version without levels.
     #[serde(default)]
     pub commit: Option<String>,
+    /// It was built without optimization, so its speed says nothing.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub unoptimized: bool,
     /// The highest level of `chronik.version` that it knows.
     #[serde(default)]
     pub highest_level: u8,

@@ -59,6 +59,7 @@ impl Reporter {
         Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             commit: Some(self.commit.to_owned()),
+            unoptimized: cfg!(debug_assertions),
             highest_level: chronik_model::Level::NEWEST.0,
             level: view.as_ref().map_or(0, |view| view.image.level().0),
             at_ms: now.wall_ms,

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use chronik_model::{IntoBTree, Principal};
 use chronik_model::config::broker_key;
+use chronik_model::{IntoBTree, Principal};
 use chronik_node::LoginRules;
 use chronik_security::authorizer::Authorizer;
 use chronik_security::sasl::{Credentials, JwtRules, LoginModule, Mechanism, PlainUsers};

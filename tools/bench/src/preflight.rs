@@ -54,6 +54,7 @@ pub(crate) fn prepare(plan: &Plan, out: &mut dyn Write) -> Result<Cluster, Failu
         Client::for_brokers(answering, wait.left().max(SHORTEST_ATTEMPT)).with_login(login.clone());
     let brokers = client.brokers()?;
     let versions = advertised(&brokers, plan, &mut wait)?;
+    warn_of_unoptimized(&mut client, &mut wait);
     if args.creates_topic() {
         create_topic(args, &mut client, &mut wait)?;
     }
@@ -68,6 +69,19 @@ pub(crate) fn prepare(plan: &Plan, out: &mut dyn Write) -> Result<Cluster, Failu
         topic,
         versions,
     })
+}
+
+/// Other brokers than Chronik have no status, and a user may lack the right to read it. Nothing is said then.
+fn warn_of_unoptimized(client: &mut Client, wait: &mut Wait<'_>) {
+    let nodes = client.status().ok().flatten().map(|it| it.nodes);
+    let is_unoptimized = nodes
+        .iter()
+        .flatten()
+        .filter_map(|it| it.report.as_ref())
+        .any(|it| it.unoptimized);
+    if is_unoptimized {
+        wait.say("warning: the server is not optimized, so these figures are far too low. Measure one from `cargo build --release`");
+    }
 }
 
 /// The addresses that answer. As a client would, it goes on when one of several does.

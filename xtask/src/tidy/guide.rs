@@ -38,7 +38,8 @@ pub(super) fn comments(workspace: &Workspace) -> Vec<Problem> {
             problems.push(format!("{file}: open with a `//!` comment on its job"));
         }
         let unexplained = unexplained_types(source);
-        problems.extend(unexplained.map(|line| format!("{file}:{line}: say what this type is for")));
+        problems
+            .extend(unexplained.map(|line| format!("{file}:{line}: say what this type is for")));
     }
     problems
 }
@@ -80,8 +81,14 @@ mod tests {
     #[test]
     fn modules_and_public_types_have_comments() {
         for (code, expected) in [
-            ("//! Job.\n/// Why.\n#[derive(\n    Debug,\n)]\npub struct A;", 0),
-            ("//! Job.\nstruct A;\npub(crate) enum B {}\npub fn c() {}", 0),
+            (
+                "//! Job.\n/// Why.\n#[derive(\n    Debug,\n)]\npub struct A;",
+                0,
+            ),
+            (
+                "//! Job.\nstruct A;\npub(crate) enum B {}\npub fn c() {}",
+                0,
+            ),
             ("/// Why.\npub struct A;", 1),
             ("//! Job.\n/// Why.\npub struct A;\npub trait B {}", 1),
         ] {

@@ -3,12 +3,12 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use chronik_model::IntoBTree;
 use chronik_client::{
     Client, ClientError, ClientResult, call_coordinator, check, parse_offset, parse_partition,
     parse_topic, plain,
 };
 use chronik_client_core::calls::{self, CommittedOffset};
+use chronik_model::IntoBTree;
 use chronik_status::config::DeletedRange;
 use serde::Serialize;
 
@@ -183,7 +183,10 @@ pub fn parse_offsets(text: &str) -> Result<Vec<CommittedOffset>, String> {
 
 /// Offsets in the ranges of one topic that a group has not reached. Where it has committed nothing, it has read nothing.
 fn missed(ranges: &[&DeletedRange], offsets: &[CommittedOffset]) -> u64 {
-    let offsets: BTreeMap<_, _> = offsets.iter().map(|it| (it.partition, it.offset)).into_btree();
+    let offsets: BTreeMap<_, _> = offsets
+        .iter()
+        .map(|it| (it.partition, it.offset))
+        .into_btree();
     let counts = ranges.iter().map(|it| {
         let reached = offsets
             .get(&it.partition)

@@ -16,7 +16,7 @@ use chronik_client::{
 use chronik_client_core::calls::{EARLIEST, IfMissing, LATEST};
 use chronik_model::batch::{BatchError, OwnedRecord, RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{IntoBTree, ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use super::reset::commit;

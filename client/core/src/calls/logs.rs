@@ -163,7 +163,9 @@ pub(crate) fn fetch_naming(
     // With topic ids, a topic that was deleted and created again can not be taken for the old one.
     let has_ids = !all.is_empty() && all.iter().all(|it| it.id != TopicId::ZERO);
     let topics = all.chunk_by(|a, b| a.id == b.id).filter(|_| has_ids);
-    let names: BTreeMap<_, _> = topics.map(|it| (it[0].id, it[0].key.0.clone())).into_btree();
+    let names: BTreeMap<_, _> = topics
+        .map(|it| (it[0].id, it[0].key.0.clone()))
+        .into_btree();
     let mut call = TypedCall::new(request, move |response: FetchResponse| {
         let topics = response.responses.into_iter().map(|it| {
             let by_id = names.get(&messages::topic_id(it.topic_id));

@@ -4,7 +4,9 @@ use std::io::{self, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use chronik_client_core::ApiFacts;
 use chronik_client_core::BrokerAddress;
+use chronik_protocol::api::Api;
 use chronik_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest, StrBytes};
 
 use super::{Connection, describe, is_timeout, read_frame};
@@ -126,12 +128,12 @@ impl Connection {
             return Ok(());
         };
         self.is_served = true;
+        let api = ApiFacts::of::<SaslAuthenticateRequest>(SaslAuthenticateRequest::VERSIONS);
         let deadline = system::now() + timeout;
         loop {
             let stream = self.stream.until(deadline);
             let answer = stream.write_all(&frame).and_then(|()| read_frame(stream));
-            let answer =
-                answer.map_err(|it| self.broken::<SaslAuthenticateRequest>(&it, timeout))?;
+            let answer = answer.map_err(|it| self.broken(api, &it, timeout))?;
             match exchange.step(answer).map_err(|why| self.refused(why))? {
                 SaslStep::Send(next) => frame = next,
                 SaslStep::Done(renewal) => {

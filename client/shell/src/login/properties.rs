@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use chronik_model::IntoBTree;
 use chronik_client_core::BrokerAddress;
+use chronik_model::IntoBTree;
 use chronik_runtime::java::read_properties;
 
 use super::read_file;

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::IntoBTree;
 use chronik_cli::CommandError;
 use chronik_cli::transfer::cluster::{Cluster, Owner};
 use chronik_cli::transfer::state::{Settings, SharePartition};
 use chronik_client::ClientError;
+use chronik_model::IntoBTree;
 
 use super::copy::without_snapshot;
 use crate::snapshot::{Group, ShareGroup, Snapshot};

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::IntoBTree;
 use chronik_cli::CommandError;
 use chronik_cli::report::count;
 use chronik_cli::transfer::cluster::Cluster;
 use chronik_cli::transfer::state::Quota;
+use chronik_model::IntoBTree;
 
 use super::plan::Plan;
 use crate::args::Rules;
@@ -56,7 +56,10 @@ fn restore_quotas(quotas: &[Quota], cluster: &mut Cluster) -> Result<Vec<String>
         let note = "the quotas are not restored: this user lacks DescribeConfigs on the cluster";
         return Ok(vec![note.to_owned()]);
     };
-    let present: BTreeMap<_, _> = present.iter().map(|it| (&it.entity, &it.values)).into_btree();
+    let present: BTreeMap<_, _> = present
+        .iter()
+        .map(|it| (&it.entity, &it.values))
+        .into_btree();
     let mut notes = Vec::new();
     for quota in quotas {
         let mut wanted = quota.clone();

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::IntoBTree;
 use chronik_admin::acls::Acl;
 use chronik_client::{Client, ClientResult};
+use chronik_model::IntoBTree;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
@@ -70,7 +70,8 @@ pub(super) fn file(current: &Current, kinds: &BTreeSet<Kind>) -> (Value, Vec<Str
 fn items(current: &Current, kind: Kind) -> Vec<Item> {
     match kind {
         Kind::Topics => Vec::from_iter(current.topics.iter().map(|(name, topic)| {
-            let config = Some(topic.settings().into_btree::<BTreeMap<_, _>>()).filter(|it| !it.is_empty());
+            let config =
+                Some(topic.settings().into_btree::<BTreeMap<_, _>>()).filter(|it| !it.is_empty());
             item(&[
                 ("name", json!(name.as_str())),
                 ("partitions", json!(topic.partitions)),

@@ -7,7 +7,7 @@ use chronik_admin::quotas::Entity;
 use chronik_admin::topics::NewTopic;
 use chronik_admin::users::{Credential, DEFAULT_ITERATIONS, MECHANISMS};
 use chronik_client::{ClientError, ClientResult, KeyValue, plain};
-use chronik_model::{IntoBTree, ErrorCode, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, TopicName};
 
 use super::change::Change;
 use super::current::{Current, CurrentTopic};
@@ -266,7 +266,12 @@ impl Planner<'_> {
 
     fn quotas(&mut self) {
         // An address has several spellings, and a change has to use the cluster's.
-        let known: BTreeMap<_, _> = self.current.quotas.iter().map(|it| (it.0.canonical(), it)).into_btree();
+        let known: BTreeMap<_, _> = self
+            .current
+            .quotas
+            .iter()
+            .map(|it| (it.0.canonical(), it))
+            .into_btree();
         for (entity, quota) in &self.wanted.quotas {
             let old = known.get(entity);
             let differing = quota

@@ -2,7 +2,7 @@
 
 use chronik_client::{ClientError, ClientResult, is_transient};
 use chronik_mirror::check::{Target, Topic, Trial, settings_to_try};
-use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch};
 use chronik_protocol::own::restore::{BeginRestore, Origin};
 
 use super::{is_denial, seen};

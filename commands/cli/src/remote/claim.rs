@@ -241,7 +241,10 @@ fn has_later_uploads(
     while !tiers.catalogs.is_stopped && retry.again() {
         tiers = cluster.tiers()?;
     }
-    let roots: BTreeMap<_, _> = checked.iter().map(|it| (it.partition, it.head.root)).into_btree();
+    let roots: BTreeMap<_, _> = checked
+        .iter()
+        .map(|it| (it.partition, it.head.root))
+        .into_btree();
     let all = tiers.topics.iter().flat_map(Tiered::committed_of);
     let later = Vec::from_iter(all.filter(|it| roots.get(&it.partition) != Some(&it.head.root)));
     let found = holes::inventories(bucket, &later)?;

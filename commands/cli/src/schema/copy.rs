@@ -8,8 +8,8 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
-use chronik_model::IntoBTree;
 use chronik_client::{Client, ClientError, ClientResult, Login, plain};
+use chronik_model::IntoBTree;
 use chronik_registry_client::{Registry, Session, Setting, Version, context_of, escaped};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use chronik_admin::users::{self, Keys};
 use chronik_client::{Client, ClientError, ClientResult, plain};
 use chronik_mirror::dump::{Dump, MAX_LINE_BYTES, MetadataFile, Users};
-use chronik_model::{IntoBTree, ErrorCode};
+use chronik_model::{ErrorCode, IntoBTree};
 use clap::Args;
 use encoding_rs::{UTF_8, UTF_16BE, UTF_16LE};
 
@@ -45,7 +45,10 @@ pub(super) fn run(args: &ImportArgs, client: &mut Client) -> ClientResult<Output
         tell(&note);
     }
     users::check_import(client)?;
-    let present: BTreeSet<_> = users::list(client)?.into_iter().map(|it| it.user).into_btree();
+    let present: BTreeSet<_> = users::list(client)?
+        .into_iter()
+        .map(|it| it.user)
+        .into_btree();
     if !args.overwrite && !args.if_not_exists {
         refuse(
             credentials

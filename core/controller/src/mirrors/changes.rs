@@ -6,8 +6,8 @@ use chronik_model::mirror::{
     Phase, TopicChange,
 };
 use chronik_model::rng::Rng;
-use chronik_model::{IntoBTree, 
-    ErrorCode, Form, LeaderEpoch, Offset, TopicId, TopicName, TopicPartition, mutant,
+use chronik_model::{
+    ErrorCode, Form, IntoBTree, LeaderEpoch, Offset, TopicId, TopicName, TopicPartition, mutant,
 };
 
 use super::{LogCut, Mirror, MirrorRecord};

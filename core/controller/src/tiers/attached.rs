@@ -6,8 +6,9 @@ use chronik_model::codec::own;
 use chronik_model::config::TopicTiering;
 use chronik_model::rng::Rng;
 use chronik_model::tier::{Attach, Attachment, Head};
-use chronik_model::{IntoBTree, 
-    ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicName, TopicPartition, fields,
+use chronik_model::{
+    ErrorCode, IntoBTree, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicName, TopicPartition,
+    fields,
 };
 use imbl::OrdMap;
 

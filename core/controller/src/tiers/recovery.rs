@@ -8,7 +8,9 @@ use chronik_model::rng::Rng;
 use chronik_model::tier::{
     CatalogPartitions, CatalogToken, CatalogTopic, Catalogs, Head, Heads, Recovery,
 };
-use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_model::{
+    ErrorCode, IntoBTree, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
+};
 
 use super::TierRecord;
 use crate::configs::difference;

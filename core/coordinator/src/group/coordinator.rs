@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronik_model::batch::ControlKind;
 use chronik_model::rng::Rng;
 use chronik_model::usage::{StateKind, StateUsage};
-use chronik_model::{IntoBTree, ErrorCode, Mono, Now, ProducerId, mutant};
+use chronik_model::{ErrorCode, IntoBTree, Mono, Now, ProducerId, mutant};
 
 use super::classic::ClassicGroup;
 use super::config::GroupConfig;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{IntoBTree, ErrorCode, TopicId};
+use chronik_model::{ErrorCode, IntoBTree, TopicId};
 
 use crate::group::offsets::record::OffsetValue;
 use crate::group::record::CoordinatorRecord;

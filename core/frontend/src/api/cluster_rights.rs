@@ -5,8 +5,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use chronik_model::{IntoBTree, ErrorCode};
 use chronik_model::rights::ResourceType;
+use chronik_model::{ErrorCode, IntoBTree};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::{
     self as wire, StrBytes, alter_client_quotas_response as quotas,

@@ -15,7 +15,7 @@ use chronik_controller::{
 use chronik_messages::error_code::refusal;
 use chronik_messages::{LogLevel, LoggerChange, ROOT_LOGGER};
 use chronik_model::rights::Operation;
-use chronik_model::{IntoBTree, ErrorCode, Form, NodeId, Principal, TopicName};
+use chronik_model::{ErrorCode, Form, IntoBTree, NodeId, Principal, TopicName};
 use chronik_protocol::messages::StrBytes;
 use chronik_security::authorizer::Resource;
 

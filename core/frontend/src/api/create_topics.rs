@@ -15,7 +15,7 @@ use chronik_controller::{
 };
 use chronik_model::config::{DescribedConfig, describe_new_topic};
 use chronik_model::rights::Operation::{Create, DescribeConfigs};
-use chronik_model::{IntoBTree, ErrorCode, NodeId, PartitionIndex};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, PartitionIndex};
 use chronik_protocol::messages::create_topics_request::CreatableTopic;
 use chronik_protocol::messages::create_topics_response::{
     CreatableTopicConfigs, CreatableTopicResult,

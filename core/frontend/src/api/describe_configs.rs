@@ -24,7 +24,7 @@ use chronik_model::config::{
     describe_cluster_default, describe_group, describe_subscription, describe_topic,
 };
 use chronik_model::rights::Operation::DescribeConfigs;
-use chronik_model::{IntoBTree, ErrorCode, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, TopicName};
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,

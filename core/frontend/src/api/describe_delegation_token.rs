@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use chronik_controller::DelegationToken;
-use chronik_model::{IntoBTree, Principal};
 use chronik_model::rights::Operation::{Describe, DescribeTokens};
 use chronik_model::rights::ResourceType;
+use chronik_model::{IntoBTree, Principal};
 use chronik_protocol::messages::describe_delegation_token_response::{
     DescribedDelegationToken, DescribedDelegationTokenRenewer,
 };

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use chronik_controller::TopicImage;
 use chronik_messages::{PartitionAnswer, PartitionOp, VolumeBytes};
-use chronik_model::{IntoBTree, ErrorCode, PartitionIndex, TopicPartition};
+use chronik_model::{ErrorCode, IntoBTree, PartitionIndex, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::describe_log_dirs_response::{
     DescribeLogDirsPartition, DescribeLogDirsResult, DescribeLogDirsTopic,

@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use chronik_controller::{PartitionImage, TopicImage};
 use chronik_messages::Permissions;
 use chronik_model::rights::Operation::Describe;
-use chronik_model::{IntoBTree, ErrorCode, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, TopicName};
 use chronik_protocol::messages::describe_topic_partitions_response::{
     Cursor, DescribeTopicPartitionsResponsePartition, DescribeTopicPartitionsResponseTopic,
 };

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use bytes::{BufMut, Bytes};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 use chronik_model::batch::partition_for_group;
-use chronik_model::{IntoBTree, ErrorCode, NodeId, PartitionIndex};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, PartitionIndex};
 use chronik_protocol::api_key::is_flexible;
 use chronik_protocol::delete_groups::{DeleteResponse, MESSAGE_VERSION};
 use chronik_protocol::frame::{seal_frame, start_frame};

@@ -16,7 +16,7 @@ use chronik_coordinator::{
 use chronik_messages::PartitionAnswer;
 use chronik_model::codec::field::Field;
 use chronik_model::rights::Operation::{Alter, Describe};
-use chronik_model::{IntoBTree, ErrorCode, Form};
+use chronik_model::{ErrorCode, Form, IntoBTree};
 use chronik_protocol::messages::GroupId;
 use chronik_protocol::own::handover::{
     CopiedOffset, GroupAction, GroupCopy, HandoverEntry, HandoverRequest, HandoverResponse,

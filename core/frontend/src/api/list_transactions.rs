@@ -13,7 +13,7 @@ use chronik_coordinator::{
 };
 use chronik_messages::{PartitionAnswer, TRANSACTIONS_TOPIC};
 use chronik_model::rights::Operation::Describe;
-use chronik_model::{IntoBTree, ErrorCode, PartitionIndex, ProducerId};
+use chronik_model::{ErrorCode, IntoBTree, PartitionIndex, ProducerId};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, StrBytes};
 use chronik_protocol::wire::Writer;

@@ -23,7 +23,7 @@ use chronik_controller::{
 };
 use chronik_messages::Permissions;
 use chronik_model::rights::Operation::{Create, Describe};
-use chronik_model::{IntoBTree, ErrorCode, PartitionIndex, TopicId, TopicName, TopicPartition};
+use chronik_model::{ErrorCode, IntoBTree, PartitionIndex, TopicId, TopicName, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
 use chronik_protocol::messages::metadata_response::{

@@ -11,7 +11,7 @@ use chronik_controller::{ControllerRequest, Mirror, RequestError, TopicImage};
 use chronik_messages::{PartitionAnswer, PartitionOp};
 use chronik_model::batch::BatchHeader;
 use chronik_model::rights::Operation::{Alter, Describe};
-use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, TopicPartition};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::own::mirror::{
     Append, DescribedMirror, DescribedTopic, Field, MAX_PROGRESS_BYTES, MirrorChange,

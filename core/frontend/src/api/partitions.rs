@@ -6,7 +6,7 @@ use bytes::Bytes;
 use chronik_controller::TopicImage;
 use chronik_messages::{PartitionAnswer, PartitionOp};
 use chronik_model::rights::Operation;
-use chronik_model::{IntoBTree, ErrorCode, PartitionIndex, TopicId};
+use chronik_model::{ErrorCode, IntoBTree, PartitionIndex, TopicId};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::TopicName;
 
@@ -175,7 +175,9 @@ impl Repeated {
             let partitions = topic.partitions.iter();
             partitions.map(|(index, _)| (*number, *index))
         });
-        let partitions = all.filter(|partition| !seen.insert(*partition)).into_btree();
+        let partitions = all
+            .filter(|partition| !seen.insert(*partition))
+            .into_btree();
         Self {
             numbers,
             partitions,

@@ -8,7 +8,9 @@ use chronik_messages::ClusterView;
 use chronik_model::config::TopicTiering;
 use chronik_model::ids::base_url_decode_16;
 use chronik_model::tier::{Attachment, Head};
-use chronik_model::{IntoBTree, LeaderEpoch, Mono, Offset, PartitionIndex, TopicId, TopicPartition};
+use chronik_model::{
+    IntoBTree, LeaderEpoch, Mono, Offset, PartitionIndex, TopicId, TopicPartition,
+};
 use chronik_tier::catalog::Catalog;
 use chronik_tier::{Failure, Input, Job, inspect, name};
 

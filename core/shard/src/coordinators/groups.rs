@@ -10,8 +10,8 @@ use std::sync::Arc;
 use chronik_controller::MetadataDelta;
 use chronik_coordinator::{Coordinator, GroupConfig, GroupCoordinator, GroupRequest};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC};
-use chronik_model::{IntoBTree, Now};
 use chronik_model::config::{ConsumerTimes, StreamsSettings};
+use chronik_model::{IntoBTree, Now};
 use chronik_storage::LogSlot;
 
 use super::{Context, Coordinating, CoordinatorRequest, Host, Kind, State};

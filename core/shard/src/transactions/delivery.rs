@@ -11,7 +11,7 @@ use bytes::Bytes;
 use chronik_coordinator::{Markers, TxnPartition};
 use chronik_messages::{Asker, CallKind, ClusterView, SentMarker, ShardCall};
 use chronik_model::batch::{ControlKind, Marker};
-use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, Mono, Now};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, Mono, Now};
 use chronik_protocol::calls;
 use chronik_protocol::markers::{AddressedMarker, Dispatch};
 

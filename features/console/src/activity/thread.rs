@@ -106,7 +106,9 @@ impl Activity {
         let ids = || view.image.brokers().map(|it| it.node_id);
         let is_asked = |id: &NodeId| *id == self.node.id() || view.image.live_epoch(*id).is_some();
         let asked = ids().filter(is_asked);
-        let mut by_node: BTreeMap<_, _> = asked.map(|id| (id.0, ActivityAnswer::default())).into_btree();
+        let mut by_node: BTreeMap<_, _> = asked
+            .map(|id| (id.0, ActivityAnswer::default()))
+            .into_btree();
         for part in question.parts() {
             let mut told = self.ask_once(part, by_node.keys().copied().map(NodeId));
             by_node.retain(|id, whole| {

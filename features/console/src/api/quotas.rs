@@ -1,10 +1,10 @@
 //! Quotas of users, client ids and addresses.
 
-use chronik_model::IntoBTree;
 use chronik_admin::quotas::{self, Entity, Quota};
 use chronik_client::shape::Shape::{List, OrNull, Table, Text};
 use chronik_client::shape::{Described, Field};
 use chronik_http::{Need, Problem};
+use chronik_model::IntoBTree;
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Change, Command, PAGE, PAGING, merged};

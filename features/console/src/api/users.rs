@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::IntoBTree;
 use chronik_admin::users::{self, MECHANISMS, Salting};
 use chronik_client::shape::Field;
 use chronik_client::shape::Shape::{Integer, List, Object, Table, Text, Word};
 use chronik_http::{Need, Problem};
+use chronik_model::IntoBTree;
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Command, Input, PAGE, PAGING, merged};
@@ -94,8 +94,10 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
     let part = call.input.text("q").to_lowercase();
     all.retain(|it| it.user.to_lowercase().contains(&part));
     let users = all.chunk_by(|a, b| a.user == b.user).filter_map(|own| {
-        let mechanisms: BTreeMap<_, _> =
-            own.iter().map(|it| (it.mechanism, it.iterations)).into_btree();
+        let mechanisms: BTreeMap<_, _> = own
+            .iter()
+            .map(|it| (it.mechanism, it.iterations))
+            .into_btree();
         Some(json!({ "user": own.first()?.user, "mechanisms": mechanisms }))
     });
     let (items, page) = call.input.page(users.collect());

@@ -28,7 +28,7 @@ use chronik_client_core::calls::{PartitionName, Topic};
 use chronik_executor::Task;
 use chronik_messages::ClusterView;
 use chronik_model::mirror::Phase;
-use chronik_model::{IntoBTree, ErrorCode, Mono, NodeId, TopicId, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Mono, NodeId, TopicId, TopicName};
 
 use self::part::{Hold, Part, Stage, Turn};
 use crate::document::Document;

@@ -11,7 +11,7 @@ pub(crate) mod source;
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::mirror::Phase;
-use chronik_model::{IntoBTree, ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Standing, Warrant};
 
 pub use self::follower::follow;
@@ -68,7 +68,11 @@ pub async fn committed(
 ) -> Result<BTreeMap<String, Vec<CopiedOffset>>, String> {
     let listed = source::all_groups(cluster).await?;
     let topics = topics.iter().map(TopicName::as_str).into_btree();
-    let asked = listed.keys().filter(|it| is_chosen(it)).cloned().into_btree();
+    let asked = listed
+        .keys()
+        .filter(|it| is_chosen(it))
+        .cloned()
+        .into_btree();
     let mut found = BTreeMap::new();
     for (group, offsets) in source::offsets(cluster, &listed, asked, &topics, is_last).await {
         match offsets {

@@ -25,7 +25,8 @@ impl Cluster {
         type Mirror = OwnRequest<{ ApiKey::Mirror.code() }>;
         let call = async |connection: &mut Connection| {
             let version = connection.version_of::<Mirror>(Mirror::VERSIONS)?;
-            connection.send::<Mirror>(version, encode(request)).await
+            let api = chronik_client_core::ApiFacts::of::<Mirror>(Mirror::VERSIONS);
+            connection.send(api, version, encode(request)).await
         };
         let answer = self.on_connection(target, call).await?;
         let mut answer = MirrorResponse::decode(&answer).map_err(|error| {

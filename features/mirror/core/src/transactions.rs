@@ -16,7 +16,7 @@ use chronik_client_core::calls::{self, TransactionState};
 use chronik_client_core::{Answer, Backoff, Call};
 use chronik_executor::join_all;
 use chronik_messages::TRANSACTIONS_TOPIC;
-use chronik_model::{IntoBTree, ErrorCode, NodeId, ProducerEpoch, ProducerId, mutant};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, ProducerEpoch, ProducerId, mutant};
 use chronik_protocol::own::handover::{ProducerCopy, Standing, Warrant};
 
 use self::changes::Changes;

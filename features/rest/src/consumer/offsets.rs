@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_client::calls::{self, CommittedOffset, GroupOffsets, PartitionName};
 use chronik_client::{Client, OrRefused, call_coordinator};
-use chronik_model::{IntoBTree, ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use chronik_runtime::sync::lock;
 
 use super::Instance;

@@ -9,7 +9,7 @@ use chronik_client::{
     Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, Isolation, LATEST, LogMark,
     Reader, Retry, Target, is_transient,
 };
-use chronik_model::{IntoBTree, ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::MetadataRequest;
 use chronik_protocol::own::OwnRequest;

@@ -141,7 +141,11 @@ impl Walk {
         let turns: BinaryHeap<_> = open.map(|it| (i64::MAX, false, Reverse(it.0))).collect();
         let decoding = |name: &TopicName| (name.clone(), Decoding::new(name.clone()));
         Ok(Self {
-            decodings: cursor.topics.iter().map(|it| decoding(&it.name)).into_btree(),
+            decodings: cursor
+                .topics
+                .iter()
+                .map(|it| decoding(&it.name))
+                .into_btree(),
             share_bytes: HELD_BYTES / turns.len().max(1),
             plan: Plan::of(&cursor.query, cursor.doubts.is_empty()),
             cursor,

@@ -111,8 +111,10 @@ impl Stored<'_> {
             .saturating_sub(self.table.progress().rejected_records);
         share.hold_keys(keyed_rows.try_into().unwrap_or(usize::MAX))?;
         let data = self.table.files().filter(|it| it.is_data());
-        let mut deleted: BTreeMap<_, _> = data.clone()
-                .map(|it| (it.file_path.as_bytes(), BTreeSet::new())).into_btree();
+        let mut deleted: BTreeMap<_, _> = data
+            .clone()
+            .map(|it| (it.file_path.as_bytes(), BTreeSet::new()))
+            .into_btree();
         for file in self.table.files().filter(|it| !it.is_data()) {
             let [location, position] = Field::of_position_deletes().map(|it| it.id);
             let unusable = |why| TableError::unusable(&file.file_path, why);

@@ -130,7 +130,11 @@ impl Columns {
         } else if let ValueType::Choice(branches) = value {
             members = branches.iter().map(|it| &it.1).collect();
             places = self.place(fields, &members, kept);
-            bound.branches = branches.iter().map(|it| it.0).zip(places.clone()).into_btree();
+            bound.branches = branches
+                .iter()
+                .map(|it| it.0)
+                .zip(places.clone())
+                .into_btree();
         } else {
             unreachable!("only records and choices fit a struct");
         }

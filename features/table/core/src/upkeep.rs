@@ -75,9 +75,10 @@ impl Table<'_> {
         }
         let deletes = self.files().filter(|it| !it.is_data());
         let barred_days: BTreeSet<_> = deletes
-                .clone()
-                .filter(|_| keys.is_none())
-                .map(DataFile::day).into_btree();
+            .clone()
+            .filter(|_| keys.is_none())
+            .map(DataFile::day)
+            .into_btree();
 
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for file in self

@@ -11,7 +11,7 @@ use chronik_http::{
     Access, Begun, GET_OR_HEAD, Inside, Lane, LaneLimits, Need, Node, Problem, Request, Response,
     Route, Visit,
 };
-use chronik_model::{IntoBTree, ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use chronik_settings::{HostPort, ServerConfig};
 use chronik_table::{Progress, table_name};
 use chronik_table_client::Warehouse;

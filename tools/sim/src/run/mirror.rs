@@ -47,7 +47,11 @@ pub fn mirror(seed: Seed, case: MirrorCase, has_faults: bool, tracer: Option<Tra
         let setup = Rc::new(terms.setup(site));
         let watch: Box<dyn Watch> = match (case, site) {
             (MirrorCase::Unclean, Site::Old) => Box::new(own),
-            _ => Box::new(Judge::default().of_brokers(setup.brokers).with_mirrors(own, other)),
+            _ => Box::new(
+                Judge::default()
+                    .of_brokers(setup.brokers)
+                    .with_mirrors(own, other),
+            ),
         };
         World::new(
             terms.seed_of(site),

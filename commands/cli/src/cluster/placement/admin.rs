@@ -12,7 +12,7 @@ use chronik_admin::topics::tiers;
 use chronik_client::calls::{self, ConfigResource, Election, PartitionName};
 use chronik_client::{Client, ClientError, ClientResult, IfMissing, OrRefused, Retry, Target};
 use chronik_model::tier::Head;
-use chronik_model::{IntoBTree, ErrorCode, NodeId};
+use chronik_model::{ErrorCode, IntoBTree, NodeId};
 
 use super::layout::{Layout, Node, Place, Placed};
 use super::plan::Moves;

@@ -6,7 +6,7 @@ use chronik_client::{
     BrokerVersions, ClientError, ClientResult, OrRefused, Target, call_coordinator, calls, check,
 };
 use chronik_model::batch::partition_for_group;
-use chronik_model::{IntoBTree, ErrorCode, NodeId, PartitionIndex};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, PartitionIndex};
 
 use super::{Cluster, OFFSETS_TOPIC};
 use crate::transfer::state::CommittedOffset;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_client::{ClientResult, Target, Topic, calls};
 use chronik_model::tier::ReturnStep;
-use chronik_model::{IntoBTree, Form, NodeId, TopicId, TopicName};
+use chronik_model::{Form, IntoBTree, NodeId, TopicId, TopicName};
 use chronik_protocol::own::remote::RemoteRequest;
 
 use super::Cluster;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_client::{ClientError, ClientResult, OrRefused, Target, calls};
-use chronik_model::{IntoBTree, ErrorCode};
+use chronik_model::{ErrorCode, IntoBTree};
 use serde_json::Number;
 
 use super::Cluster;

@@ -11,7 +11,7 @@ use chronik_client::{
     check,
 };
 use chronik_mirror::check::{Broker, Sample, User};
-use chronik_model::{IntoBTree, ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::mirror::{

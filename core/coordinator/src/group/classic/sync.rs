@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use chronik_model::{IntoBTree, ErrorCode};
+use chronik_model::{ErrorCode, IntoBTree};
 
 use super::{ClassicGroup, ClassicState, ClassicTimer};
 use crate::group::Group;

@@ -58,7 +58,10 @@ impl ConsumerGroup {
                 previous: self.epochs.targets().get(id),
             });
         }
-        let ids: BTreeSet<TopicId> = sets.values().flat_map(|set| set.iter().copied()).into_btree();
+        let ids: BTreeSet<TopicId> = sets
+            .values()
+            .flat_map(|set| set.iter().copied())
+            .into_btree();
         let topics = ids
             .into_iter()
             .filter_map(|id| Some((id, topics.by_id(id)?.partitions)))

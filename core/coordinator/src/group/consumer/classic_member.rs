@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_model::{IntoBTree, ErrorCode};
+use chronik_model::{ErrorCode, IntoBTree};
 
 use super::embedded::{
     self, Named, PROTOCOL_TYPE, Subscription, read_subscription, write_assignment,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use chronik_model::{IntoBTree, ErrorCode};
+use chronik_model::{ErrorCode, IntoBTree};
 
 use super::member::{Member, MemberMetadata};
 use super::partitions::to_assignments;

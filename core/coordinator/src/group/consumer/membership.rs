@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_model::{IntoBTree, ErrorCode, Pattern, mutant};
+use chronik_model::{ErrorCode, IntoBTree, Pattern, mutant};
 
 use super::heartbeat::Admission;
 use super::reconcile::{Goal, reconcile};

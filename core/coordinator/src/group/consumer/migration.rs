@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_model::{IntoBTree, ErrorCode, TopicId};
+use chronik_model::{ErrorCode, IntoBTree, TopicId};
 
 use super::embedded::{
     self, Assignment, Named, PROTOCOL_TYPE, read_assignment, read_subscription, write_assignment,

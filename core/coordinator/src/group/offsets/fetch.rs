@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_model::{IntoBTree, ErrorCode, Offset, TopicId};
+use chronik_model::{ErrorCode, IntoBTree, Offset, TopicId};
 
 use super::GroupOffsets;
 use crate::group::Groups;
@@ -98,7 +98,8 @@ fn of_this_life<'a>(
         value.topic_id != TopicId::ZERO && id != TopicId::ZERO && id != value.topic_id
     };
     let kept = kept.iter().filter(|(_, value)| !is_of_another(value));
-    kept.map(|(partition, value)| (*partition, value)).into_btree()
+    kept.map(|(partition, value)| (*partition, value))
+        .into_btree()
 }
 
 fn id_of(topics: &dyn Topics, topic: &str) -> TopicId {

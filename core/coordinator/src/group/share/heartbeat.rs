@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{IntoBTree, ErrorCode, Offset};
+use chronik_model::{ErrorCode, IntoBTree, Offset};
 
 use super::api::{ShareDescription, ShareHeartbeat, ShareMemberDescription, ShareStart};
 use super::assignor::{self, Pools};

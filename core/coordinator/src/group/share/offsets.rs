@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{IntoBTree, ErrorCode, Mono, TopicId, TopicPartition};
+use chronik_model::{ErrorCode, IntoBTree, Mono, TopicId, TopicPartition};
 
 use super::api::{ShareGroupResponse, SharePosition, ShareStart, StateAction, StateOrder};
 use super::orders::{Wish, wake};

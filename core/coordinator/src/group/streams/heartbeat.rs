@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronik_model::{IntoBTree, ErrorCode};
 use chronik_model::streams::{Heartbeat, HeartbeatReply, Status, TaskOffset};
+use chronik_model::{ErrorCode, IntoBTree};
 use chronik_streams::{Current, Progress, Task, roles};
 
 use super::assignment::Delay;

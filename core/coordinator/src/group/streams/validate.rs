@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chronik_model::{IntoBTree, ErrorCode};
 use chronik_model::streams::{Heartbeat, Topology};
+use chronik_model::{ErrorCode, IntoBTree};
 use chronik_streams::{Layout, Role, Task, Tasks, check_topology};
 
 use super::group::Member;

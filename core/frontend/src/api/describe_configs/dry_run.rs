@@ -11,12 +11,12 @@ use chronik_controller::{ConfigMap, ConfigResource, TopicImage};
 use chronik_messages::{
     ClusterView, PartitionAnswer, PartitionOp, RetentionPreview, log_config, topic_settings,
 };
-use chronik_model::{IntoBTree, TopicPartition};
 use chronik_model::config::{
     BrokerConfig, DescribedConfig, Layers, ShareConfig, TopicConfig, describe_broker,
     describe_group, describe_subscription, describe_topic,
 };
 use chronik_model::rights::Operation::DescribeConfigs;
+use chronik_model::{IntoBTree, TopicPartition};
 use chronik_security::authorizer::Resource;
 use chronik_status::config::{Answer, DataEffect, DeletedRange, DryRun, KeyChange};
 

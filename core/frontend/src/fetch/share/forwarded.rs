@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_messages::{ClusterView, ReplyPiece, ShareMember};
-use chronik_model::{IntoBTree, ErrorCode, NodeId, TopicPartition};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, TopicPartition};
 use chronik_protocol::messages::{decode_response, encode_request};
 use chronik_protocol::share::{
     AcknowledgementBatch, CLOSING_EPOCH, FORWARDED_TAG, ForgottenTopic, OPENING_EPOCH,
@@ -158,7 +158,11 @@ fn request(asked: &Asked, part: &Part) -> ShareFetchRequest {
         request.share_acquire_mode = wants.is_record_limit.into();
     }
     // Each partition, whether it is fetched, and its acknowledgements.
-    let mut named: BTreeMap<_, _> = part.fetched.iter().map(|it| (*it, (true, None))).into_btree();
+    let mut named: BTreeMap<_, _> = part
+        .fetched
+        .iter()
+        .map(|it| (*it, (true, None)))
+        .into_btree();
     for (partition, acks) in &part.acks {
         named.entry(*partition).or_insert((false, None)).1 = Some(acks);
     }

@@ -12,7 +12,9 @@ use chronik_client_core::calls::{
 };
 use chronik_controller::TopicImage;
 use chronik_executor::join_all;
-use chronik_model::{IntoBTree, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
+use chronik_model::{
+    IntoBTree, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName, TopicPartition,
+};
 use chronik_protocol::own::mirror::{Ends, MirrorRequest};
 
 use super::Obstacle::Unmet;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::IntoBTree;
 use chronik_client_core::calls::{self, ProducerState};
+use chronik_model::IntoBTree;
 use chronik_protocol::own::mirror::{Ends, Field, Phase, TopicChange};
 
 use super::Obstacle::Refused;

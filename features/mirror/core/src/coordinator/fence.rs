@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use chronik_client_core::calls::{Acl, ConfigEdits, Topic};
 use chronik_executor::join_all;
-use chronik_model::{IntoBTree, ErrorCode, NodeId, TopicId, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, TopicId, TopicName};
 use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest, TopicChange};
 use serde::{Deserialize, Serialize};
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
-use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, Offset, mutant};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, Offset, mutant};
 use chronik_protocol::own::mirror::{CutoverPoint, Ends, Field, Phase, TopicChange};
 
 use super::Obstacle::{Call, Fatal, Refused, Unmet};

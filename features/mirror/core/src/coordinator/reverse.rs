@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
-use chronik_model::{IntoBTree, ErrorCode, TopicPartition};
+use chronik_model::{ErrorCode, IntoBTree, TopicPartition};
 use chronik_protocol::own::mirror::{
     DescribedTopic, MirrorChange, MirrorRequest, MirrorResponse, Mirrored, Phase, TopicChange,
 };

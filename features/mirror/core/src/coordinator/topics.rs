@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use chronik_client_core::calls::Topic;
 use chronik_controller::TopicImage;
-use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, TopicId, TopicName, mutant};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, TopicId, TopicName, mutant};
 use chronik_protocol::own::mirror::{
     DescribedTopic, DocumentChange, MirrorRequest, NewMirroredTopic, Phase, TopicChange,
 };

@@ -115,7 +115,11 @@ impl Facts {
         }
         if source_start > end {
             let skips = mutant!(MirrorSkipsPastStart);
-            return Ok(Verdict::BeginAt(if skips { source_end } else { source_start }));
+            return Ok(Verdict::BeginAt(if skips {
+                source_end
+            } else {
+                source_start
+            }));
         }
         if source_end < end {
             return match self.epoch_end {

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_client_core::calls::{self, GroupOffsets, LATEST, PartitionName, ReadLimit, Topic};
 use chronik_executor::join_all;
 use chronik_messages::OFFSETS_TOPIC;
-use chronik_model::{IntoBTree, ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName};
+use chronik_model::{
+    ErrorCode, IntoBTree, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName,
+};
 use chronik_protocol::own::handover::CopiedOffset;
 
 use super::{AT_ONCE, Ends, Scope, fits};

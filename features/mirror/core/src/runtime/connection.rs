@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client_core::calls::{self, IfMissing};
-use chronik_client_core::{BrokerVersions, Call};
+use chronik_client_core::{ApiFacts, BrokerVersions, Call, Exchange, PendingCall};
 use chronik_model::mutant;
 use chronik_protocol::api::{Api, Versions};
 
@@ -65,9 +65,17 @@ impl Connection {
     /// # Errors
     /// [`Failure::Unsupported`].
     pub fn version_of<A: Api>(&self, ours: Versions) -> Result<i16, Failure> {
-        self.versions.highest::<A>(ours).ok_or_else(|| {
-            let (peer, api) = (&self.peer, A::NAME);
-            Failure::Unsupported(format!("{peer} does not speak {api} in versions {ours}"))
+        self.version_for(ApiFacts::of::<A>(ours))
+    }
+
+    fn version_for(&self, api: ApiFacts) -> Result<i16, Failure> {
+        let (peer, name, ours) = (&self.peer, api.name, api.versions);
+        let common = self
+            .versions
+            .of(api.key)
+            .and_then(|it| ours.highest_common(it));
+        common.ok_or_else(|| {
+            Failure::Unsupported(format!("{peer} does not speak {name} in versions {ours}"))
         })
     }
 
@@ -76,7 +84,14 @@ impl Connection {
     /// # Errors
     /// [`Failure::Unsupported`]; [`Failure::Lost`] or [`Failure::Malformed`], after which the connection is of no use.
     pub async fn call<C: Call>(&mut self, call: &C) -> Result<C::Answer, Failure> {
-        let version = self.version_of::<C::Request>(call.versions())?;
+        let call = PendingCall::new(call, C::read_body);
+        Box::pin(self.carry(&call)).await?;
+        Ok(call.into_answer())
+    }
+
+    /// [`Self::call`] for a call without its types.
+    pub(super) async fn carry(&mut self, call: &dyn Exchange) -> Result<(), Failure> {
+        let version = self.version_for(call.api())?;
         let body = self.exchange(version, call).await?;
         self.decode(call, body, version)
     }
@@ -87,27 +102,28 @@ impl Connection {
         self.handle.sleep(time.min(LONGEST_THROTTLE)).await;
     }
 
-    async fn exchange<C: Call>(&mut self, version: i16, call: &C) -> Result<Bytes, Failure> {
-        let (peer, api) = (&self.peer, C::Request::NAME);
+    async fn exchange(&mut self, version: i16, call: &dyn Exchange) -> Result<Bytes, Failure> {
+        let (peer, api) = (&self.peer, call.api().name);
         let body = call.write_body(version).map_err(|error| {
             Failure::Unsupported(format!("{peer} is too old for this {api}: {error}"))
         })?;
-        self.send::<C::Request>(version, body).await
+        self.send(call.api(), version, body).await
     }
 
     /// Sends the encoded body of a request, and returns that of its answer.
-    pub(crate) async fn send<A: Api>(
+    pub(crate) async fn send(
         &mut self,
+        api: ApiFacts,
         version: i16,
         body: Bytes,
     ) -> Result<Bytes, Failure> {
-        let (peer, api) = (&self.peer, A::NAME);
+        let (peer, key, api) = (&self.peer, api.key, api.name);
         if !self.is_usable() {
             return Err(Failure::Lost(format!("the connection to {peer} is lost")));
         }
         self.is_busy = true;
         let request = Request {
-            key: A::KEY,
+            key,
             version,
             body,
             timeout: TIMEOUT,
@@ -122,29 +138,26 @@ impl Connection {
         Ok(body)
     }
 
-    fn decode<C: Call>(
-        &mut self,
-        call: &C,
-        body: Bytes,
-        version: i16,
-    ) -> Result<C::Answer, Failure> {
+    fn decode(&mut self, call: &dyn Exchange, body: Bytes, version: i16) -> Result<(), Failure> {
         call.read_body(body, version).map_err(|error| {
             self.is_busy = true;
-            let (peer, api) = (&self.peer, C::Request::NAME);
+            let (peer, api) = (&self.peer, call.api().name);
             Failure::Malformed(format!("{peer} sent a malformed answer to {api}: {error}"))
         })
     }
 
     async fn greet(&mut self, cluster_id: Option<&str>) -> Result<(), Failure> {
         let call = BrokerVersions::ask();
-        let mut version = call.versions().max;
+        let call = PendingCall::new(&call, Call::read_body);
+        let mut version = call.api().versions.max;
         let mut body = self.exchange(version, &call).await?;
         if BrokerVersions::is_too_new(&body) {
-            version = call.versions().min;
+            version = call.api().versions.min;
             body = self.exchange(version, &call).await?;
         }
         let what = format!("agree on versions with {}", self.peer);
-        let versions = self.decode(&call, body, version)?;
+        self.decode(&call, body, version)?;
+        let versions = call.into_answer();
         self.versions = versions.map_err(|it| Failure::refused(it.code, what))?;
         let Some(expected) = cluster_id.filter(|_| !mutant!(MirrorTrustsAnyCluster)) else {
             return Ok(());

@@ -6,7 +6,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_client_core::{Brokers, Call, LocalMetadata, Transport};
+use bytes::Bytes;
+use chronik_client_core::{Brokers, Call, Exchange, LocalMetadata, Transport};
 use chronik_model::{Mono, NodeId, PartitionIndex, TopicName};
 
 use super::{Connection, Failure, Handle, Peer};
@@ -69,8 +70,12 @@ impl Transport for Pool {
         Err(failure.unwrap_or_else(|| Failure::Unreachable("the source has no address".into())))
     }
 
-    async fn send<C: Call>(&self, lease: &mut Lease, call: &C) -> Result<C::Answer, Failure> {
-        lease.connection.call(call).await
+    async fn send(&self, lease: &mut Lease, call: &dyn Exchange) -> Result<(), Failure> {
+        lease.connection.carry(call).await
+    }
+
+    fn read_body<C: Call>(call: &C, body: Bytes, version: i16) -> Result<C::Answer, String> {
+        call.read_body(body, version)
     }
 
     /// A refusal leaves a connection usable. If it has broken, the others to that peer are likely dead too.

@@ -77,7 +77,12 @@ impl Changes {
 
     /// The same positions at the present leaders, or earlier ones where a leader lacks records that were read.
     async fn at_new_leaders(&self, source: &Cluster) -> Result<Self, Failure> {
-        let before: BTreeMap<_, _> = self.0.values().flatten().map(|it| (&it.key, it)).into_btree();
+        let before: BTreeMap<_, _> = self
+            .0
+            .values()
+            .flatten()
+            .map(|it| (&it.key, it))
+            .into_btree();
         // A new leader tells its end only once its high watermark has caught up (KIP-207).
         let mut now = Self::from_now(source).await?;
         for (leader, positions) in &mut now.0 {

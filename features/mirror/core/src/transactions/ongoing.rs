@@ -3,8 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::IntoBTree;
 use chronik_client_core::calls::{self, TransactionState};
+use chronik_model::IntoBTree;
 
 use super::{describe, list, open_in};
 use crate::runtime::{Cluster, Failure, Target};

@@ -84,7 +84,11 @@ impl Shelf {
     /// The facts of all its slices.
     #[must_use]
     pub fn facts(&self) -> BTreeSet<Fact> {
-        self.slices.iter().flat_map(Slice::facts).copied().into_btree()
+        self.slices
+            .iter()
+            .flat_map(Slice::facts)
+            .copied()
+            .into_btree()
     }
 
     /// Whether a registry has answered one question in two ways, so that some slice is out of date.

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use chronik_model::{IntoBTree, TopicPartition};
 use chronik_model::config::SchemaDecode;
+use chronik_model::{IntoBTree, TopicPartition};
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
 use chronik_search::index::{Log, Schedule, Slice};

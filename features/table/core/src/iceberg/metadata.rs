@@ -200,7 +200,11 @@ impl Metadata {
             age_ms
                 .is_some_and(|age_ms| self.last_updated_ms.saturating_sub(it.timestamp_ms) < age_ms)
         };
-        let by_id: BTreeMap<_, _> = self.snapshots.iter().map(|it| (it.snapshot_id, it)).into_btree();
+        let by_id: BTreeMap<_, _> = self
+            .snapshots
+            .iter()
+            .map(|it| (it.snapshot_id, it))
+            .into_btree();
         let mut kept = BTreeSet::new();
         for (name, reference) in &self.refs {
             let number = |key: &str| {

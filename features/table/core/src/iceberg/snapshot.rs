@@ -52,7 +52,11 @@ impl Manifests {
         if list == self.list {
             return Ok(self.clone());
         }
-        let known: BTreeMap<_, _> = self.all.iter().map(|it| (&it.file.manifest_path, &it.live)).into_btree();
+        let known: BTreeMap<_, _> = self
+            .all
+            .iter()
+            .map(|it| (&it.file.manifest_path, &it.live))
+            .into_btree();
         let files = avro::read(&ManifestFile::schema(), &storage.get_named(&list)?);
         let files: Vec<ManifestFile> = files.map_err(|why| TableError::unusable(&list, why))?;
         let mut all = Vec::new();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use chronik_client_core::calls::Acl;
 use chronik_client_core::{Answer, BrokerError, calls};
-use chronik_model::{IntoBTree, ErrorCode, mutant};
+use chronik_model::{ErrorCode, IntoBTree, mutant};
 use chronik_protocol::own::mirror::{Mirrored, Phase};
 
 use super::{AT_ONCE, Rules, digest};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client_core::calls;
-use chronik_model::{IntoBTree, ErrorCode};
+use chronik_model::{ErrorCode, IntoBTree};
 
 use super::digest;
 use crate::coordinator::{Attempt, MirrorCoordinator, State};

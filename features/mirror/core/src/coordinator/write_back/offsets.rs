@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_client_core::calls::{self, CommittedOffset};
-use chronik_model::{IntoBTree, ErrorCode, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, TopicName};
 use chronik_protocol::own::handover::CopiedOffset;
 
 use crate::coordinator::ends::Key;

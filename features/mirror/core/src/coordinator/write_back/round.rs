@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_client_core::calls::{self, ACKS_ALL, IsolationLevel};
 use chronik_model::batch::{ProducerState, batches};
-use chronik_model::{IntoBTree, ErrorCode, Offset, ProducerEpoch, ProducerId, mutant};
+use chronik_model::{ErrorCode, IntoBTree, Offset, ProducerEpoch, ProducerId, mutant};
 
 use super::parcel::{Limits, Parcel};
 use super::route::Route;

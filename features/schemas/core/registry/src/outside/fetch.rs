@@ -91,7 +91,9 @@ impl Relay<'_> {
         }
         let ids: Option<Vec<Named>> = self.find(format!("/schemas/guids/{guid}/ids"))?;
         let known = self.image().with_guid(guid);
-        let mut gone: BTreeSet<_> = known.map(|it| (it.context().to_owned(), it.id)).into_btree();
+        let mut gone: BTreeSet<_> = known
+            .map(|it| (it.context().to_owned(), it.id))
+            .into_btree();
         for Named { context, id } in ids.into_iter().flatten().take(MAX_CONTEXTS) {
             let context = subject::context_named(&context.unwrap_or_default());
             self.fetch_id(id, &subject::join(&context, ""), Some(guid))?;
