@@ -118,9 +118,17 @@ UNRETRIED = (
 )
 
 
+def may_be_listed(suite: str, check: str) -> bool:
+    """Whether a row names this check of the suite."""
+    return any(re.fullmatch(one.suites, suite) and re.fullmatch(one.checks, check) for one in UNRETRIED)
+
+
+def row_of(suite: str, check: Check) -> Unretried | None:
+    """The row that lists the way in which the check has failed."""
+    named = (one for one in UNRETRIED if re.fullmatch(one.suites, suite) and re.fullmatch(one.checks, check.check))
+    return next((one for one in named if check.result == FAIL and re.search(one.error, check.detail)), None)
+
+
 def is_listed(suite: str, check: Check) -> bool:
     """Whether the check has failed in one of the listed ways."""
-    return check.result == FAIL and any(
-        re.fullmatch(one.suites, suite) and re.fullmatch(one.checks, check.check) and re.search(one.error, check.detail)
-        for one in UNRETRIED
-    )
+    return row_of(suite, check) is not None

@@ -96,7 +96,7 @@ pub fn list(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>
         host: acl.host,
     });
     let mut found: Vec<_> = all.filter(|it| selection.finds(it)).collect();
-    found.sort();
+    found.sort_unstable();
     Ok(found)
 }
 

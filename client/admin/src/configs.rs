@@ -115,7 +115,7 @@ pub fn entries(
         .iter()
         .map(|config| entry_of(config, &counts))
         .collect();
-    entries.sort_by(|a, b| a.key.cmp(&b.key));
+    entries.sort_unstable_by(|a, b| a.key.cmp(&b.key));
     if let Some(missing) = keys
         .iter()
         .find(|key| !entries.iter().any(|it| it.key == **key))
@@ -136,7 +136,7 @@ pub fn resources(client: &mut Client) -> ClientResult<Vec<(&'static str, String)
     let mut all = Vec::from_iter(groups.map(|it| ("group", it)));
     let subscriptions = super::clients::subscriptions(client)?.into_iter();
     all.extend(subscriptions.map(|it| ("client-metrics", it)));
-    all.sort();
+    all.sort_unstable();
     Ok(all)
 }
 

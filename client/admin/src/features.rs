@@ -30,7 +30,7 @@ described! {
 /// Those of [`Client::call`].
 pub fn list(client: &mut Client) -> ClientResult<Vec<Feature>> {
     let mut all = client.ask_any(&calls::features())?;
-    all.sort_by(|a, b| a.name.cmp(&b.name));
+    all.sort_unstable_by(|a, b| a.name.cmp(&b.name));
     let all = all.into_iter().map(|it| Feature {
         feature: it.name,
         version: it.version,

@@ -61,7 +61,7 @@ pub fn list(client: &mut Client, states: &[String]) -> ClientResult<Vec<ListedGr
             coordinator: node,
         }));
     }
-    groups.sort();
+    groups.sort_unstable();
     // Through a forwarding listener, as in the console, each broker lists the groups of all.
     groups.dedup_by(|a, b| a.group == b.group);
     Ok(groups)

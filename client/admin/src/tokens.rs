@@ -98,7 +98,7 @@ pub fn list(client: &mut Client) -> ClientResult<Vec<Token>> {
         identity,
     )?;
     let mut all = Vec::from_iter(all.into_iter().map(token_of));
-    all.sort_by(|a, b| (&a.owner, &a.token).cmp(&(&b.owner, &b.token)));
+    all.sort_unstable_by(|a, b| (&a.owner, &a.token).cmp(&(&b.owner, &b.token)));
     Ok(all)
 }
 

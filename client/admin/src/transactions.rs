@@ -250,7 +250,7 @@ fn read_producers(
     }
     let mut all = Vec::new();
     for ((topic, index), mut states) in answers {
-        states.sort_by_key(|it| it.producer_id.0);
+        states.sort_unstable_by_key(|it| it.producer_id.0);
         all.extend(states.iter().map(|it| Producer {
             topic: topic.to_string(),
             partition: index.0,

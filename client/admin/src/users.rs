@@ -76,7 +76,7 @@ pub fn list(client: &mut Client) -> ClientResult<Vec<Credential>> {
         })
     });
     let mut all: Vec<_> = all.collect();
-    all.sort();
+    all.sort_unstable();
     Ok(all)
 }
 

@@ -33,7 +33,7 @@ impl<'a> Elsewhere<'a> {
             return Ok(Self(found));
         }
         let mut numbers = backup.numbers()?;
-        numbers.sort_by_key(|it| (*it >= snapshot.number, it.abs_diff(snapshot.number)));
+        numbers.sort_unstable_by_key(|it| (*it >= snapshot.number, it.abs_diff(snapshot.number)));
         for (at, number) in numbers.into_iter().enumerate() {
             if at == NEAR_SNAPSHOTS {
                 let stored = backup.data_files()?;

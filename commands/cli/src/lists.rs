@@ -109,7 +109,9 @@ impl GroupListArgs {
         }
         let mut found = groups::lags(client, listed, topic.as_ref())?;
         if self.sort == GroupOrder::Group {
-            found.groups.sort_by(|a, b| a.listed.cmp(&b.listed));
+            found
+                .groups
+                .sort_unstable_by(|a, b| a.listed.cmp(&b.listed));
         }
         if found.not_checked > 0 {
             warn(&format!(

@@ -155,7 +155,7 @@ impl Selection {
                 }
             }
         }
-        acls.sort();
+        acls.sort_unstable();
         acls.dedup();
         Ok(acls)
     }

@@ -83,7 +83,8 @@ pub fn lags(
             }
         }
     }
-    (found.groups).sort_by(|a, b| (Reverse(a.lag), &a.listed).cmp(&(Reverse(b.lag), &b.listed)));
+    (found.groups)
+        .sort_unstable_by(|a, b| (Reverse(a.lag), &a.listed).cmp(&(Reverse(b.lag), &b.listed)));
     Ok(found)
 }
 
@@ -155,7 +156,7 @@ impl Lookup<'_> {
 
     fn learn_ends(&mut self, leader: NodeId, mut partitions: Vec<(PartitionName, LeaderEpoch)>) {
         // A request names each topic once.
-        partitions.sort();
+        partitions.sort_unstable();
         for part in partitions.chunks(PARTITIONS_PER_REQUEST) {
             let call = calls::list_offsets(part, LATEST, ReadLimit::HighWatermark);
             for (name, end) in self.call(leader, &call).unwrap_or_default() {

@@ -170,7 +170,7 @@ pub(super) fn starts(client: &mut Client, group: &str) -> ClientResult<Vec<(Comm
             }
         }
     }
-    found.sort();
+    found.sort_unstable();
     Ok(found)
 }
 

@@ -116,7 +116,7 @@ fn read_share_group(
         ));
     }
     let mut partitions: Vec<_> = positions.into_values().collect();
-    partitions.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    partitions.sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
     Ok(ShareGroup { name, partitions })
 }
 

@@ -6,6 +6,7 @@ use chronik_cli::CommandError::{self, Usage};
 use chronik_cli::transfer::cluster::{Cluster, Listed, Owner};
 use chronik_cli::transfer::state::SharePartition;
 use chronik_client::ClientResult;
+use chronik_model::IntoBTree;
 
 use super::plan::Plan;
 use crate::snapshot::ShareGroup;
@@ -74,7 +75,7 @@ pub(super) fn restore_settings(plan: &Plan<'_>, cluster: &mut Cluster) -> Vec<St
         });
         // The others need not be lost with a value that this cluster does not allow.
         for (key, value) in wanted.into_iter().filter(|_| set.is_err()) {
-            let alone = cluster.set(owner, &[(key.clone(), value.clone())].into());
+            let alone = cluster.set(owner, &[(key.clone(), value.clone())].into_btree());
             let note = |why| format!("{key}={value} of group {name} is not restored: {why}");
             notes.extend(alone.err().map(note));
         }
@@ -88,7 +89,7 @@ fn is_in_place(group: &ShareGroup, cluster: &mut Cluster) -> ClientResult<bool> 
     let mut present: Vec<_> = (cluster.share_starts(&group.name)?.values())
         .map(start_of)
         .collect();
-    present.sort();
+    present.sort_unstable();
     let mut wanted = group.partitions.iter();
     Ok(wanted.all(|it| present.binary_search(&start_of(it)).is_ok()))
 }

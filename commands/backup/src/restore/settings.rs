@@ -33,7 +33,10 @@ pub(super) fn restore_defaults(
             Some(own) => Some(format!("this cluster has {own}")),
             None if !is_alone => Some("this cluster has other topics".to_owned()),
             None => {
-                let set = cluster.set(Owner::AllBrokers, &[(key.clone(), value.clone())].into());
+                let set = cluster.set(
+                    Owner::AllBrokers,
+                    &[(key.clone(), value.clone())].into_btree(),
+                );
                 set.err().map(|error| error.to_string())
             }
         };

@@ -43,7 +43,7 @@ impl Groups {
                 Err(error) => failure = Some(error),
             }
         }
-        entries.sort_by(|one, other| one.name.cmp(&other.name));
+        entries.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Self {
             entries,
             failure,

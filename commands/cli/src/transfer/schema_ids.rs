@@ -3,7 +3,7 @@
 
 use chronik_client::{ClientResult, EARLIEST, LATEST, now_ms};
 use chronik_model::schema_ids::{FLOOR_KEY, floor_beyond, floor_of};
-use chronik_model::{ErrorCode, Offset, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Offset, TopicName};
 use chronik_registry::Image;
 
 use crate::transfer::cluster::{Cluster, Owner, Read};
@@ -27,7 +27,7 @@ pub fn leave_gap(cluster: &mut Cluster, known: Option<i32>) -> ClientResult<Opti
         floor = floor.max(floor_beyond(present_floor(cluster)?, now_ms()));
         cluster.set(
             Owner::AllBrokers,
-            &[(FLOOR_KEY.to_owned(), floor.to_string())].into(),
+            &[(FLOOR_KEY.to_owned(), floor.to_string())].into_btree(),
         )?;
         // An older version takes the key for that of a plug-in, and hides its value.
         Ok(present_floor(cluster)? >= floor)

@@ -128,7 +128,7 @@ impl Work {
                 tell_at = system::now() + PROGRESS_EVERY;
             }
         }
-        done.sort_by_key(|(index, _)| *index);
+        done.sort_unstable_by_key(|(index, _)| *index);
         Ok(done.into_iter().map(|(_, result)| result).collect())
     }
 }

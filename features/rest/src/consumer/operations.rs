@@ -294,7 +294,7 @@ fn move_to(
 fn places(list: Field<'_>) -> Done<Vec<PartitionName>> {
     let places = list.items(MAX_PARTITIONS)?.into_iter().map(place);
     let mut places = places.collect::<Done<Vec<_>>>()?;
-    places.sort();
+    places.sort_unstable();
     places.dedup();
     Ok(places)
 }

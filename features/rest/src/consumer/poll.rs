@@ -112,7 +112,7 @@ fn find_starts(call: &mut Call<'_>, instance: &Instance, plan: &mut Plan) -> Don
     if open.is_empty() {
         return Ok(());
     }
-    open.sort_by(|a, b| a.0.cmp(&b.0));
+    open.sort_unstable_by(|a, b| a.0.cmp(&b.0));
     let places = Vec::from_iter(open.iter().map(|it| it.0.clone()));
     let committed = offsets::committed(call.client, &instance.group, &places)?;
     for (place, position) in &mut open {

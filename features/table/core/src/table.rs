@@ -11,6 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::IntoBTree;
 use chronik_model::mutant;
 use serde_json::json;
 
@@ -82,7 +83,7 @@ impl<'a> Table<'a> {
             last_column_id: shredder.columns().last_id,
             // A position delete applies within one partition, so upserts would write a file for each day that they touch.
             day_column: (!progress.upsert).then(|| shredder.timestamp_column()),
-            properties: [(Progress::PROPERTY.to_owned(), json!(progress).to_string())].into(),
+            properties: [(Progress::PROPERTY.to_owned(), json!(progress).to_string())].into_btree(),
         })
     }
 
@@ -279,8 +280,9 @@ impl<'a> Table<'a> {
                 json!(change.cleaned_before_ms.max(current.cleaned_before_ms)),
             ),
         ];
-        let properties =
-            BTreeMap::from(properties.map(|(key, it)| (key.to_owned(), it.to_string())));
+        let properties = properties
+            .map(|(key, it)| (key.to_owned(), it.to_string()))
+            .into_btree::<BTreeMap<_, _>>();
         Ok(Update {
             snapshot,
             schema,

@@ -3,7 +3,7 @@
 use chronik_admin::groups::TopicSelection;
 use chronik_client::calls::Election;
 use chronik_client::{Client, ClientError, ClientResult};
-use chronik_model::{NodeId, TopicName};
+use chronik_model::{IntoBTree, NodeId, TopicName};
 
 use super::args::{ElectArgs, PartitionsArgs, ReassignArgs, Reassigning};
 use super::layout::{Layout, Place, Placed, name_nodes, name_places};
@@ -51,7 +51,10 @@ impl Work<'_> {
             return Err(ClientError::Usage("--to names a node twice".to_owned()));
         }
         places.retain(|it| !args.cancel || layout.partitions[it].is_moving());
-        let mut moves = Moves::from_iter(places.into_iter().map(|it| (it, args.to.clone())));
+        let mut moves: Moves = places
+            .into_iter()
+            .map(|it| (it, args.to.clone()))
+            .into_btree();
         if !args.cancel {
             return self.carry_out(&layout, &moves, args.manner);
         }

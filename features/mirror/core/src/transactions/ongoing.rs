@@ -41,7 +41,7 @@ impl Ongoing {
             source.forget(&target);
             ids.extend(source.locate(&target).await?.map(|it| (it, id.clone())));
         }
-        ids.sort();
+        ids.sort_unstable();
         let states = describe(source, &ids).await?;
         Ok(self.take(&states, topics, source.handle().now().wall_ms))
     }

@@ -325,7 +325,7 @@ fn answer(body: &impl Serialize) -> Answer {
 fn survey(step: &mut Step<'_>) -> Answer {
     step.require(Describe, None)?;
     let mut skipped: Vec<_> = step.image.skipped().collect();
-    skipped.sort();
+    skipped.sort_unstable();
     let first = skipped.iter().take(SURVEYED);
     let first: Vec<_> = first
         .map(|(offset, why)| json!({"offset": offset.0, "why": why}))

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::io::Read;
 
+use chronik_model::IntoBTree;
 use chronik_schema::{Container, Format, Rules, Schema};
 use flate2::Compression;
 use flate2::read::{DeflateDecoder, DeflateEncoder};
@@ -37,8 +38,8 @@ pub(super) fn write<T: Serialize>(
             (block, count) = (Vec::new(), 0);
         }
     }
-    let mut metadata =
-        BTreeMap::from([("avro.schema", text.as_bytes()), ("avro.codec", b"deflate")]);
+    let mut metadata = [("avro.schema", text.as_bytes()), ("avro.codec", b"deflate")]
+        .into_btree::<BTreeMap<_, _>>();
     metadata.extend(header.iter().map(|(key, value)| (*key, value.as_bytes())));
     let file = Container {
         metadata,

@@ -3,6 +3,7 @@
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
 
+use chronik_model::IntoBTree;
 use chronik_model::rights::Operation::Describe;
 use chronik_schema::{Format, Rules, Schema, SchemaError};
 use serde::Deserialize;
@@ -230,7 +231,10 @@ impl<'a> Candidate<'a> {
             metadata.properties.remove(VERSION_PROPERTY);
         }
         let has_references = match self.normalizes {
-            true => BTreeSet::from_iter(&own.references) == BTreeSet::from_iter(&stored.references),
+            true => {
+                own.references.iter().into_btree::<BTreeSet<_>>()
+                    == stored.references.iter().into_btree()
+            }
             false => own.references == stored.references,
         };
         own.format == stored.format

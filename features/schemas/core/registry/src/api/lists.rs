@@ -152,7 +152,7 @@ fn of_id<'a>(step: &mut Step<'a>) -> Result<Vec<&'a Version>, Refusal> {
     let mut versions = read::with_id(step)?;
     read::readable(step, &versions)?;
     versions.retain(|it| is_listed(step, it));
-    versions.sort_by_key(|it| (&it.subject, it.number));
+    versions.sort_unstable_by_key(|it| (&it.subject, it.number));
     Ok(versions)
 }
 

@@ -254,7 +254,7 @@ impl Memory {
             return;
         }
         let mut all: Vec<_> = std::mem::take(&mut self.answers).into_iter().collect();
-        all.sort_by_key(|(_, it)| (it.found.is_some(), it.number));
+        all.sort_unstable_by_key(|(_, it)| (it.found.is_some(), it.number));
         for (wanted, answer) in all {
             if self.bytes + bytes > MOST_BYTES / 2 {
                 self.bytes -= answer.bytes();

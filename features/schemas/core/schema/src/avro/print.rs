@@ -190,7 +190,7 @@ impl Printer<'_> {
     fn aliases<T: Ord>(&self, aliases: &[T], spell: impl Fn(&T) -> Json) -> Option<(String, Json)> {
         let mut aliases: Vec<_> = aliases.iter().collect();
         if self.normalize {
-            aliases.sort();
+            aliases.sort_unstable();
         }
         let aliases: Vec<_> = aliases.into_iter().map(spell).collect();
         (!aliases.is_empty()).then(|| member("aliases", Json::Array(aliases)))

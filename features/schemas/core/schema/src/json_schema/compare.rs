@@ -12,6 +12,7 @@ use self::rules::Judge;
 use super::node::{Graph, Id, ROOT};
 use crate::compatibility::MAX_FINDINGS;
 use crate::{Direction, Finding, Policy};
+use chronik_model::IntoBTree;
 
 /// The most work of one comparison. A step is a look at a verdict, a name or a value.
 const MAX_STEPS: u64 = 4_000_000;
@@ -151,7 +152,7 @@ impl<'a> Search<'a> {
     /// The findings below a refused pair, the nearest first.
     fn explain(&mut self, root: Pair) -> Vec<Finding> {
         self.steps = 0;
-        let (mut findings, mut seen) = (Vec::new(), BTreeSet::from([root]));
+        let (mut findings, mut seen) = (Vec::new(), [root].into_btree::<BTreeSet<_>>());
         let mut open = VecDeque::from([("#".to_owned(), root)]);
         while let Some((path, pair)) = open.pop_front().filter(|_| findings.len() < MAX_FINDINGS) {
             let under = |step: &str| {

@@ -40,7 +40,7 @@ pub(super) fn missing_defaults<'a>(
     let mut validator = Validator::new(graph, budget, MAX_MISSING);
     validator.check(ROOT, json, &mut [])?;
     let mut missing = validator.missing;
-    missing.sort_by_key(|it| (it.object, it.name));
+    missing.sort_unstable_by_key(|it| (it.object, it.name));
     missing.dedup_by_key(|it| (it.object, it.name));
     Ok(missing)
 }

@@ -217,7 +217,7 @@ impl Options {
                 }
             };
             if self.types.entry(field).is_some() {
-                values.sort();
+                values.sort_unstable();
             }
             (field, values)
         });

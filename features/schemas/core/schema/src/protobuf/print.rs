@@ -260,7 +260,7 @@ impl Printer<'_> {
         self.reserved_names(&it.reserved_names)?;
         let mut symbols = Vec::from_iter(&it.symbols);
         if self.style == Style::Canonical {
-            symbols.sort_by_key(|it| (it.number, &it.name));
+            symbols.sort_unstable_by_key(|it| (it.number, &it.name));
         }
         for symbol in symbols {
             let options = bracketed(&self.options.spell("EnumValueOptions", &symbol.options)?);

@@ -167,7 +167,7 @@ fn order(branch: &Json) -> impl Ord + use<> {
             required.to_vec(),
         ];
         let names = names.map(|mut it| {
-            it.sort();
+            it.sort_unstable();
             (it.len(), it)
         });
         (PARTS.iter().position(|it| it.0 == part), annotations, names)
