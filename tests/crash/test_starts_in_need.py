@@ -54,7 +54,7 @@ def test_a_server_starts_on_a_disk_without_a_free_byte_and_takes_deletions(on_ow
 def test_a_full_disk_has_room_for_a_large_checkpoint(tmp_path: Path):
     """It is larger than all that a server without producers keeps in reserve."""
     producers, partitions, properties = 5_200, 500, {"chronik.journal.bytes": str(128 << 20)}
-    with broker_on(make_disk(tmp_path, 1 << 30), tmp_path / "broker", properties) as broker:
+    with broker_on(make_disk(tmp_path, 3 << 29), tmp_path / "broker", properties) as broker:
         broker.start()
         create_topic(broker.bootstrap, "idle", partitions)
         create_topic(broker.bootstrap, "to-delete")

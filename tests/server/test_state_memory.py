@@ -21,7 +21,7 @@ from support.admin import admin, create_topic, delete_topic, error_code
 from support.cgroups import confine
 from support.codes import final_code
 from support.commands import command, json_of, output_of
-from support.deadline import PATIENCE_S, watch
+from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.metrics import scrape, state_of, true_account
 from support.proc import memory_mib
@@ -243,7 +243,11 @@ def test_all_kinds_together_fit_a_container_also_at_the_next_start(new_broker, c
     broker.kill9()
     broker.start()
     broker.wait_for_line("with POLICY_VIOLATION", LIMIT)
-    watch("the ids", lambda: state_of(broker, "transactional_ids"), lambda it: it > 10_000)
+    # The page of such a scrape is larger than all state together.
+    has_all_offsets = lambda it: it['chronik_state_entries{kind="offsets"}'] == series(it) > 10_000
+    series = lambda it: sum(name.startswith("kafka_consumergroup_current_offset{") for name in it)
+    wait_until("the offsets", PATIENCE_S, lambda: has_all_offsets(scrape(broker)))
+    assert state_of(broker, "transactional_ids") > 10_000
     record_property(f"in {limit_mib} MiB", f"{filled:.0f} MiB when full, {memory_mib(broker.pid):.0f} after a start")
     assert memory_mib(broker.pid) < limit_mib
 

@@ -160,8 +160,13 @@ pub(crate) fn check_name(file: &File, path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
         Ok(_) | Err(_) => {}
     }
+    Err(removed())
+}
+
+/// The error for a file that this process has made, and does not find any more.
+pub(crate) fn removed() -> io::Error {
     let detail = "another program has removed or replaced this file";
-    Err(io::Error::new(ErrorKind::NotFound, detail))
+    io::Error::new(ErrorKind::NotFound, detail)
 }
 
 /// Makes the names in a directory durable.

@@ -177,7 +177,10 @@ fn opened<'a>(
 ) -> io::Result<&'a RingFile> {
     let slot = files.get_mut(index).ok_or(io::ErrorKind::InvalidInput)?;
     if slot.is_none() {
-        *slot = Some(open_file(ring, index)?);
+        *slot = Some(match open_file(ring, index) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Err(super::file_io::removed()),
+            opened => opened,
+        }?);
     }
     slot.as_ref().ok_or_else(|| io::ErrorKind::NotFound.into())
 }

@@ -12,7 +12,9 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
-use crate::{Access, Begun, GET_OR_HEAD, Problem, Request, Response, Route, Service};
+use crate::{
+    Access, Begun, GET_OR_HEAD, Problem, Request, Response, ResponseInParts, Route, Service,
+};
 
 const PATHS: [&str; 6] = [
     "/",
@@ -72,7 +74,7 @@ impl Service for Health {
             "/metrics" => {
                 let accepted = head.headers.iter().filter(|it| it.0 == "accept");
                 let accepted: Vec<&str> = accepted.map(|it| it.1).collect();
-                Begun::Later(Box::pin(self.metrics(Form::wanted(&accepted.join(",")))))
+                Begun::InParts(Box::pin(self.metrics(Form::wanted(&accepted.join(",")))))
             }
             "/livez" => Begun::Answered(verdict(&[], None)),
             "/readyz" | "/healthz" => {
@@ -92,16 +94,22 @@ impl Health {
         answer.await.expect("every question gets its status")
     }
 
-    async fn metrics(self: Arc<Self>, form: Form) -> Response {
+    async fn metrics(self: Arc<Self>, form: Form) -> ResponseInParts {
         let status = self.status(Want::Everything).await;
-        let page = if is_locked_up(&status) {
-            Metrics::status_page(form, &status)
+        let (first, rest) = if is_locked_up(&status) {
+            (Metrics::status_page(form, &status), None)
         } else {
             // A scrape waits for the locks of shards, and the other routes must not.
-            let page = spawn_blocking(move || self.metrics.page(form, &status)).await;
-            page.expect("a panic ends the process")
+            let begun = spawn_blocking(move || {
+                let mut parts = Box::new(self.metrics.page(form, status));
+                let first = parts.next().unwrap_or_default();
+                (first, Some(parts).filter(|it| !it.is_complete()))
+            });
+            begun.await.expect("a panic ends the process")
         };
-        Response::new(200, form.content_type(), page.into_bytes()).with("vary", "accept")
+        let first = Response::new(200, form.content_type(), first.into_bytes());
+        let first = first.with("vary", "accept");
+        ResponseInParts { first, rest }
     }
 
     /// With `caught_up`, this process must also have been in sync once. Only all leaders together can tell that.

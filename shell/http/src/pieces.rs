@@ -18,7 +18,7 @@ use crate::places::Seat;
 use crate::{HttpCaller, Problem, Response, Service, Work};
 
 /// The largest piece. No more is read while so much waits. An answer leaves in such parts, as the connection copies each.
-const PIECE_BYTES: usize = 64 << 10;
+pub(crate) const PIECE_BYTES: usize = 64 << 10;
 /// Then the first piece is what there is. So a caller who holds its body back has its login checked.
 const FIRST_WAIT: Duration = Duration::from_secs(1);
 

@@ -163,6 +163,7 @@ async fn serve(
     let answered = match admitted.and_then(|request| Arc::clone(service).begin(request)) {
         Ok(Begun::Answered(response)) => Ok(response),
         Ok(Begun::Later(response)) => Ok(response.await),
+        Ok(Begun::InParts(response)) => return response.await.into(),
         Ok(Begun::Work(work)) => work.run(caller, body).await,
         Ok(Begun::Pieces(pieces)) => {
             let service = Arc::clone(service);

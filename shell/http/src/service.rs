@@ -16,7 +16,7 @@ use chronik_node::{
 use chronik_runtime::clock::Clock;
 use chronik_status::{Report, TableStatus, Wish};
 
-use crate::{MirrorStatus, Pieces, Problem, Request, Response, Route, Work};
+use crate::{MirrorStatus, Pieces, Problem, Request, Response, ResponseInParts, Route, Work};
 
 /// A feature beside the broker. It implements the calls that it needs. None may block: the broker's own threads make them.
 pub trait Service: Debug + Send + Sync {
@@ -184,6 +184,8 @@ pub enum Begun {
     Answered(Response),
     /// It waits for the answer on the port's thread, without blocking it.
     Later(Pin<Box<dyn Future<Output = Response> + Send>>),
+    /// The same for an answer that may be too large to hold.
+    InParts(Pin<Box<dyn Future<Output = ResponseInParts> + Send>>),
     /// The answer needs a thread.
     Work(Work),
     /// It needs one for each piece of the body.

@@ -7,6 +7,7 @@ mod family;
 mod groups;
 mod histogram;
 mod page;
+mod parts;
 mod process;
 mod raft;
 mod requests;
@@ -33,10 +34,10 @@ pub use cluster::{
 pub use counters::{AcksLabel, JournalCounters, LoopCounters};
 pub use groups::{GroupLag, GroupOffset, GroupSample, GroupStats, Reach};
 pub use page::manual_page;
+pub use parts::PageParts;
 pub use raft::RaftSample;
 use scrape::Scrape;
 pub use status::{is_locked_up, vitals};
-use table::TABLE;
 pub use text::Form;
 use text::Page;
 
@@ -332,23 +333,14 @@ impl Metrics {
     }
 
     /// All values of this moment.
-    pub fn page(&self, form: Form, status: &ClusterStatus) -> String {
+    pub fn page(&self, form: Form, status: Arc<ClusterStatus>) -> PageParts {
         let Shown {
             sources,
             view,
             averages,
         } = &*self.0;
         let scrape = Scrape::take(sources, &mut lock(averages));
-        let mut page = Page::new(form);
-        for section in TABLE {
-            page.comment(section.question);
-            for family in section.families {
-                family.write(&mut page, &scrape, *view);
-                family.write_status(&mut page, status);
-            }
-        }
-        table::write_pushed(&mut page, &scrape.store.clients.0);
-        page.finish()
+        PageParts::new(form, *view, scrape, status)
     }
 }
 

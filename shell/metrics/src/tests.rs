@@ -133,7 +133,7 @@ fn check_lines(text: &str, expected: &[&str]) {
 
 impl Metrics {
     fn render(&self, form: Form) -> String {
-        self.page(form, &ClusterStatus::default())
+        self.page(form, Arc::<ClusterStatus>::default()).collect()
     }
 }
 
@@ -394,7 +394,7 @@ fn ten_thousand_partitions_have_ten_series_each() {
 #[test]
 fn every_metric_stands_in_the_table_once() {
     let mut names = std::collections::BTreeSet::new();
-    for family in TABLE.iter().flat_map(|section| section.families) {
+    for family in table::TABLE.iter().flat_map(|section| section.families) {
         for name in [family.name].iter().chain(family.also) {
             assert!(names.insert(*name), "{name} is there twice");
             let is_counter = family.kind == text::Kind::Counter;

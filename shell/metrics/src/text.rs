@@ -69,17 +69,79 @@ impl Kind {
 pub(super) struct Page {
     form: Form,
     text: String,
+    window: Window,
+}
+
+/// Which entries are written. An entry is a comment, the head of a family or a series.
+#[derive(Debug)]
+struct Window {
+    seen: usize,
+    skipped: usize,
+    /// No entry begins at or beyond this length of the text.
+    end_bytes: usize,
+    /// The first entry that had no room.
+    cut_at: Option<usize>,
+}
+
+impl Window {
+    const ALL: Self = Self {
+        seen: 0,
+        skipped: 0,
+        end_bytes: usize::MAX,
+        cut_at: None,
+    };
 }
 
 impl Page {
     pub(super) const fn new(form: Form) -> Self {
         let text = String::new();
-        Self { form, text }
+        Self {
+            form,
+            text,
+            window: Window::ALL,
+        }
+    }
+
+    /// Adds about `bytes` of what `write` puts, without its first `skipped` entries. Returns the number of the first entry
+    /// that had no room.
+    pub(super) fn window(
+        &mut self,
+        skipped: usize,
+        bytes: usize,
+        write: impl FnOnce(&mut Self),
+    ) -> Option<usize> {
+        let end_bytes = self.text.len() + bytes;
+        self.window = Window {
+            skipped,
+            end_bytes,
+            ..Window::ALL
+        };
+        write(self);
+        std::mem::replace(&mut self.window, Window::ALL).cut_at
+    }
+
+    /// Counts an entry, and returns whether it is to be written.
+    fn admits(&mut self) -> bool {
+        let (number, window) = (self.window.seen, &mut self.window);
+        window.seen += 1;
+        if self.text.len() >= window.end_bytes {
+            window.cut_at.get_or_insert(number);
+        }
+        number >= window.skipped && window.cut_at.is_none()
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.text.len()
+    }
+
+    /// The text so far, which another page continues.
+    pub(super) fn into_part(self) -> String {
+        self.text
     }
 
     /// Adds a line for people, where they read.
     pub(super) fn comment(&mut self, text: &str) {
-        if self.form == Form::Plain {
+        if self.form == Form::Plain && self.admits() {
             self.put(format_args!("# {text}\n"));
         }
     }
@@ -96,12 +158,14 @@ impl Page {
             Form::Plain => name,
             Form::OpenMetrics => name.strip_suffix("_total").unwrap_or(name),
         };
-        self.put(format_args!("# HELP {family} {help}.\n"));
-        self.put(format_args!("# TYPE {family} {}\n", kind.text()));
-        if self.form == Form::OpenMetrics
-            && let Some(unit) = unit(family)
-        {
-            self.put(format_args!("# UNIT {family} {unit}\n"));
+        if self.admits() {
+            self.put(format_args!("# HELP {family} {help}.\n"));
+            self.put(format_args!("# TYPE {family} {}\n", kind.text()));
+            if self.form == Form::OpenMetrics
+                && let Some(unit) = unit(family)
+            {
+                self.put(format_args!("# UNIT {family} {unit}\n"));
+            }
         }
         Series {
             page: self,
@@ -142,6 +206,9 @@ pub(super) struct Series<'p> {
 impl Series<'_> {
     /// Adds a series. `values` are those of the family's labels, in order; labels without one are left out.
     pub(super) fn put(&mut self, values: &[Label<'_>], number: impl Into<Number>) {
+        if !self.page.admits() {
+            return;
+        }
         self.page.text.push_str(self.name);
         self.put_labels(None, values);
         self.put_number(number.into());
@@ -153,6 +220,9 @@ impl Series<'_> {
         labels: impl Iterator<Item = (&'a str, &'a str)>,
         number: f64,
     ) {
+        if !self.page.admits() {
+            return;
+        }
         self.page.text.push_str(self.name);
         let mut before = '{';
         for (name, value) in labels {
@@ -172,6 +242,9 @@ impl Series<'_> {
         scale: f64,
         histogram: &HistogramSnapshot,
     ) {
+        if !self.page.admits() {
+            return;
+        }
         let mut count: u64 = 0;
         for (bound, more) in histogram.buckets(scale) {
             count = count.wrapping_add(more);
@@ -330,6 +403,29 @@ mod tests {
                 "# HELP read_bytes Read.\n# TYPE read_bytes counter\n# UNIT read_bytes bytes\n{series}# EOF\n"
             ),
         );
+    }
+
+    #[test]
+    fn windows_of_any_size_add_up_to_the_whole() {
+        let write = |page: &mut Page| {
+            page.comment("Question");
+            for name in ["a", "b"] {
+                let mut series = page.family(name, Kind::Gauge, "Help", &["of"]);
+                (0..5).for_each(|number| series.put(&[number.into()], 1u64));
+            }
+        };
+        let mut whole = Page::new(Form::Plain);
+        write(&mut whole);
+        for bytes in 1..100 {
+            let (mut parts, mut next) = (Vec::new(), Some(0));
+            while let Some(skipped) = next {
+                let mut page = Page::new(Form::Plain);
+                next = page.window(skipped, bytes, write);
+                parts.push(page.into_part());
+            }
+            assert!(parts.len() > 1);
+            assert_eq!(parts.concat(), whole.text);
+        }
     }
 
     #[test]
