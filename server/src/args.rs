@@ -7,6 +7,7 @@
 use std::path::PathBuf;
 
 use chronik_backup::BackupCommand;
+use chronik_cli::doctor::DoctorArgs;
 use chronik_cli::mirror::MirrorCommand;
 use chronik_cli::remote::RemoteCommand;
 use chronik_cli::{ClientCommand, GlobalArgs, OutputFormat};
@@ -68,6 +69,8 @@ enum Command {
     Version,
     #[command(flatten)]
     Client(ClientCommand),
+    /// Find what has stopped, fallen behind or is at risk, and say what to do; exit with 3 on a problem.
+    Doctor(DoctorArgs),
     #[command(subcommand)]
     Backup(BackupCommand),
     #[command(subcommand)]
@@ -95,6 +98,8 @@ pub(crate) enum Invocation {
     Recover(ServerFlags, bool),
     /// Run a client command.
     Client(ClientCommand, GlobalArgs),
+    /// Run `doctor`.
+    Doctor(DoctorArgs, GlobalArgs),
     /// Run a command of `backup`.
     Backup(BackupCommand, GlobalArgs),
     /// Run a command of `mirror`.
@@ -217,12 +222,13 @@ fn invocation(mut cli: Cli) -> Result<Invocation, clap::Error> {
         Command::Completions { shell } => Ok(Invocation::Completions(shell)),
         Command::Ready => Ok(Invocation::Ready),
         Command::Version => Ok(Invocation::Version),
-        Command::Client(_) | Command::Backup(_) | Command::Mirror(_) | Command::Remote(_) | Command::Tables(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
+        Command::Client(_) | Command::Doctor(_) | Command::Backup(_) | Command::Mirror(_) | Command::Remote(_) | Command::Tables(_) if cli.server != ServerFlags::default() => Err(Cli::command().error(
             ErrorKind::ArgumentConflict,
             "server flags such as --kafka-port go with `standalone` or `start`; client commands \
              find their cluster with --brokers",
         )),
         Command::Client(command) => Ok(Invocation::Client(command, cli.client)),
+        Command::Doctor(args) => Ok(Invocation::Doctor(args, cli.client)),
         Command::Backup(command) => Ok(Invocation::Backup(command, cli.client)),
         Command::Mirror(command) => Ok(Invocation::Mirror(command, cli.client)),
         Command::Remote(command) => Ok(Invocation::Remote(command, cli.client)),

@@ -116,6 +116,7 @@ fn names_in_code() -> BTreeSet<String> {
         "core/controller/src/image.rs",
         "core/frontend/src/api/tokens.rs",
         "core/controller/src/config_validator.rs",
+        "core/model/src/config/zookeeper.rs",
         "core/model/src/tier/attach.rs",
         "core/model/src/usage.rs",
         "core/shard/src/throttle.rs",

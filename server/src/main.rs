@@ -53,6 +53,9 @@ fn main() -> ExitCode {
             &mut std::io::stdout(),
             &mut std::io::stderr(),
         ),
+        Invocation::Doctor(args, globals) => {
+            chronik_cli::doctor::run(&args, &globals, chronik_backup::newest)
+        }
         Invocation::Backup(command, globals) => {
             chronik_backup::run(&command, &globals, dev::throwaway::start)
         }

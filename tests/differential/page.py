@@ -429,7 +429,7 @@ OTHERS = (
     Row(
         Subject.SECURITY,
         "TLS",
-        "[Some certificate chains](../operate/tls.md#chains-that-only-java-accepts) that Java accepts are refused.",
+        "[Some certificate chains](limits.md#chains-that-only-java-accepts) that Java accepts are refused.",
     ),
     Row(
         Subject.QUOTAS,

@@ -75,6 +75,17 @@ def steps(page: Path) -> list[Step]:
     return found
 
 
+def sections(page: Path) -> dict[str, list[Step]]:
+    """The commands of a page, by their headings. Those before the first section have the page's title."""
+    lines = page.read_text().splitlines()
+    found: dict[str, list[Step]] = {}
+    for step in steps(page):
+        before = lines[: int(step.place.rpartition(":")[2])]
+        heading = next((line for line in reversed(before) if line.startswith("##")), lines[0])
+        found.setdefault(heading.lstrip("# "), []).append(step)
+    return found
+
+
 def agrees(shown: str, printed: str, varying: Sequence[str] = VARYING) -> bool:
     """Whether a command that printed this did what the page shows."""
     pattern = "".join(

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from manual.page import NOTHING, STARTING, Step, steps
+from manual.page import NOTHING, STARTING, Step, sections
 from manual.terminal import Terminal
 from support.harness import REPOSITORY
 
@@ -21,16 +21,6 @@ QUICK = {
 }
 
 
-def sections() -> dict[str, list[Step]]:
-    """The commands of the page, by their headings."""
-    lines, found = PAGE.read_text().splitlines(), {}
-    for step in steps(PAGE):
-        before = lines[: int(step.place.rpartition(":")[2])]
-        heading = next(line for line in reversed(before) if line.startswith("##"))
-        found.setdefault(heading.lstrip("# "), []).append(step)
-    return found
-
-
 class Site:
     """The cluster that the page speaks of."""
 
@@ -41,7 +31,7 @@ class Site:
         self.terminal.check(Step("the test", command, shown, retry=retry))
 
     def follow(self, heading: str) -> None:
-        for step in sections()[heading]:
+        for step in sections(PAGE)[heading]:
             self.terminal.check(step)
 
     def configure(self, bucket: str) -> None:
@@ -172,7 +162,7 @@ LOSSES = {
 }
 
 
-@pytest.mark.parametrize("heading", [it for it in sections() if it != "Prepare"])
+@pytest.mark.parametrize("heading", [it for it in sections(PAGE) if it != "Prepare"])
 def test_the_commands_lead_out(terminal: Terminal, heading: str) -> None:
     site = Site(terminal)
     site.run("MAIN=localhost:9092 STANDBY=localhost:9099 BACKUP=$PWD/backup")

@@ -1,6 +1,7 @@
 """The pages for users, command by command."""
 
 import shlex
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -43,7 +44,6 @@ def test_the_tutorial_does_what_it_shows(terminal: Terminal) -> None:
     "page",
     [
         "../README.md",
-        "use/topics.md",
         "use/transactions.md",
         "use/queues.md",
         "use/stuck-records.md",
@@ -56,6 +56,14 @@ def test_the_tutorial_does_what_it_shows(terminal: Terminal) -> None:
 def test_a_page_does_what_it_shows(terminal: Terminal, page: str) -> None:
     start_broker(terminal)
     terminal.follow(DOCS / page)
+
+
+def test_topics_are_managed_and_their_files_read(terminal: Terminal) -> None:
+    start_broker(terminal)
+    for step in steps(DOCS / "use/topics.md"):
+        if "dump-log" in step.command:
+            terminal.run("kill $! && wait")
+        terminal.check(step)
 
 
 def test_a_first_mistake_is_told_what_to_do(terminal: Terminal) -> None:
@@ -124,9 +132,15 @@ def test_a_topic_is_tiered_returned_recovered_and_attached(terminal: Terminal) -
 @pytest.mark.kafka_tools
 def test_the_programs_for_clients_print_their_record(terminal: Terminal) -> None:
     require_kafka()
-    (terminal.home / "libs").symlink_to(KAFKA_LIB)
+    require_tool("mvn")
+    subprocess.run([REPOSITORY / "tests/clients/kafka_connect/run", "--build"], check=True, timeout=600)
     start_broker(terminal)
-    terminal.follow(DOCS / "use/clients.md")
+    for step in steps(DOCS / "use/clients.md"):
+        # A download of Kafka has all jars. Those of the tools lack the connector.
+        libs = REPOSITORY / "target/clients/kafka_connect/lib" if "Connect" in step.command else KAFKA_LIB
+        if "libs/*" in step.command:
+            terminal.run(f"ln -sfn {shlex.quote(str(libs))} libs")
+        terminal.check(step)
 
 
 @pytest.mark.kafka_tools

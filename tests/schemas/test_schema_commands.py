@@ -323,7 +323,7 @@ def test_a_topic_without_schemas_is_printed_as_it_was_before_there_was_a_registr
     assert (out, err) == (f"plain [0] offset 0  1970-01-01T00:00:01.000Z  {key} -> {value}\n", "")
     framed_one, marked = node.records("plain")
     assert set(framed_one) == {"topic", "partition", "offset", "timestamp", "key", "value", "headers"}
-    assert marked["value_hex"] == "fffe61000d"
+    assert marked["value_hex"] == "fffe6100"
 
 
 def test_an_outside_registry_gets_its_login(node: Node, new_broker: BrokerFactory, tmp_path: Path):

@@ -1,4 +1,4 @@
-"""Java's trust manager and the server judge the same chains. docs/operate/tls.md lists those that only Java accepts."""
+"""Java's trust manager and the server judge the same chains. docs/reference/limits.md lists where they differ."""
 
 import ssl
 import subprocess

@@ -168,6 +168,22 @@ def site(request: pytest.FixtureRequest) -> Site:
     return made
 
 
+def test_apply_keeps_the_permissions_of_whoever_runs_it(site: Site, topic: str):
+    users = {"alice", "CN=alice", "bob"}
+    for user in users:
+        site.run("PLAINTEXT", {}, "acl", "create", f"--allow=User:{user}", "--operation=read", f"--topic={topic}")
+    wait_until("the ACLs", PATIENCE_S, lambda: site.run("PLAINTEXT", {}, "acl", "list").count(topic) == len(users))
+    file = site.file({})
+    file.write_text("acls: []")
+    for listener, properties, kept in [
+        ("BOTH", site.password("PLAIN"), {"alice"}),
+        ("BOTH", site.bearer(site.token_file()), {"alice"}),
+        ("MUTUAL", site.authority.java(site.authority.issue("/CN=alice")), {"alice", "CN=alice"}),
+    ]:
+        plan = site.run(listener, properties, "apply", file, "--delete-unlisted=acls", "--dry-run", status=3)
+        assert {it.split()[2] for it in plan.splitlines() if topic in it} == {f"User:{it}" for it in users - kept}
+
+
 def test_every_way_in_with_the_names_of_java_and_of_librdkafka(site: Site, topic: str):
     own = site.authority.issue("/CN=alice")
     pkcs12 = {"ssl.keystore.location": str(own.pkcs12()), "ssl.keystore.password": PASSWORD}

@@ -10,7 +10,7 @@ import pytest
 from security.acls import AUTHORIZER
 from security.logins import ADMIN, SHA_256, SHA_512, Login, bootstrap, sasl_listener
 from support import kafka_tools
-from support.commands import command, output_of
+from support.commands import command, json_of, output_of
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker, ChronikBroker, KafkaBroker, write_properties
 from support.serving import scratch, serve
@@ -217,17 +217,107 @@ def test_other_mechanisms_replace_no_password_without_the_flag(shop: Site) -> No
     shop.expect(harder)
 
 
-def test_who_deletes_all_acls_can_still_bring_them_back(request: pytest.FixtureRequest, tmp_path: Path) -> None:
+@pytest.fixture
+def secured(request: pytest.FixtureRequest, tmp_path: Path) -> tuple[Site, str]:
+    """A cluster with the topic `orders`, and the option that logs in as its first user, who is no super user."""
     broker = ChronikBroker(scratch(request), dict(AUTHORIZER))
     broker.properties |= sasl_listener(broker, SHA_256, SHA_512)
     bootstrap(broker)
     site = Site(serve(request, broker), tmp_path)
     login = f"--command-config={write_properties(tmp_path / 'client.properties', ADMIN.java())}"
-    before = site.export("--only=acls", login)
-    said = site.apply("acls: []", "--delete-unlisted=acls", login)
-    assert site.export("--only=acls", login).count("allow:") == 1 and "keeps the permission" in said
-    site.apply(before, login)
-    assert site.export("--only=acls", login) == before
+    site.apply("topics: {name: orders}", login)
+    return site, login
+
+
+@pytest.mark.gate
+def test_who_deletes_all_acls_keeps_their_own(secured: tuple[Site, str]) -> None:
+    site, login = secured
+    before = site.export(login)
+    teams = "{topics: {name: orders}, acls: {allow: 'User:shop', topic: orders, operations: write}}"
+    assert "admin keeps the permissions" in site.apply(teams, "--delete-unlisted=acls", login)
+    assert "Nothing to change" in site.apply(teams, "--delete-unlisted=acls", login)
+    site.apply("acls: []", "--delete-unlisted=acls", login)
+    assert site.export(login) == before
+
+
+def test_topics_that_one_may_not_describe_are_not_taken_for_missing(secured: tuple[Site, str]) -> None:
+    site, login = secured
+    run = lambda *words: command(site.broker.bootstrap, *words, login, status=0)
+    site.apply("topics: {name: pii-names}", login)
+    assert run("export").stderr == ""
+    run("acl", "create", "--deny=User:admin", "--operation=all", "--topic=pii-", "--pattern=prefixed")
+    some = run("export")
+    assert "may not describe all topics" in some.stderr and some.stdout.startswith("# ")
+    assert "name: orders" in some.stdout and "name: pii-names" not in some.stdout
+    run("acl", "delete", "--allow=User:admin", "--topic=*", "--yes")
+    none = run("export")
+    assert "may not describe all topics" in none.stderr and "topics:" not in none.stdout
+    assert "say nothing about topics" in site.apply(none.stdout, *EVERYTHING, login, status=2)
+    assert "f.yaml:1: topic orders exists, but you may not describe it" in site.apply(
+        "topics: {name: orders}", login, status=2
+    )
+
+
+def test_an_export_names_the_settings_that_it_lacks(start_broker) -> None:
+    at = start_broker(properties={"log.retention.hours": "-1", "log.cleanup.policy": "compact"}).bootstrap
+    output_of(at, "topic", "create", "a", "b")
+    output_of(at, "config", "set", "--topic=b", "retention.ms=5")
+    output_of(at, "config", "set", "--group=workers", "share.auto.offset.reset=earliest")
+    notes = command(at, "export", status=0).stderr
+    assert "cleanup.policy=compact (2 topics), retention.ms=-1 (1 topic)" in notes
+    assert "group settings of workers" in notes
+
+
+def test_a_plan_warns_and_counts_as_the_other_commands_do(site: Site) -> None:
+    at = site.broker.bootstrap
+    assert "f.yaml:1: the * in 'billing-*' is no wildcard" in site.apply(
+        "acls: {deny: 'User:ann', group: billing-*, operations: read}"
+    )
+    if isinstance(site.broker, KafkaBroker):
+        return
+    for topic in ("short", "gone"):
+        output_of(at, "produce", topic, "a", "b", "c")
+        output_of(at, "group", "reset-offsets", f"of-{topic}", f"--topic={topic}", "--to-offset=1", "--execute")
+    file, flags = "topics: {name: short, config: {retention.ms: 1}}", ("--dry-run", "--delete-unlisted=topics")
+    effects = json.loads(site.apply(file, *flags, "--json", status=3))["effects"]
+    lines = {it["topic"]: it["lines"] for it in effects}
+    assert lines["short"] == json_of(at, "config", "set", "--topic=short", "retention.ms=1", "--dry-run")["lines"]
+    assert lines["gone"] == ["3 records to delete", "  group of-gone has not read 2 of these records"]
+    said = site.apply(file, *flags, status=3)
+    assert "(3 records)" in said and "group of-short has not read 2" in said
+
+
+def test_numbers_are_read_as_helm_prints_them(site: Site) -> None:
+    text = """
+        kind: List
+        items:
+        - kind: KafkaTopic
+          metadata: {name: t}
+          spec: {partitions: 2.0, config: {retention.ms: 6.048e+08, segment.bytes: "1.073741824e+09", segment.ms: 1h}}
+        - {kind: KafkaUser, metadata: {name: u}, spec: {quotas: {producerByteRate: 1.048576e+06}}}"""
+    assert site.plan(text)["changes"] == [
+        "create topic t: partitions=2 retention.ms=604800000 segment.bytes=1073741824 segment.ms=3600000",
+        "create quota user=u: producer_byte_rate=1048576",
+    ]
+
+
+def test_one_run_names_all_mistakes(site: Site) -> None:
+    wrong = {
+        3: ("partitions: 1", "partitions: none"),
+        7: ("2\n    replicas: 1", "2\n    replicas: 3"),
+        9: ("compact,delete", "shred"),
+        11: ("604800000", "1.5"),
+        13: ("name: ann", "name: without-password"),
+        21: ("192.0.2.1", "[a]"),
+        28: ("[read, write]", "[read, wirte]"),
+    }
+    text = SHOP.replace('"192.0.2.1"', "192.0.2.1")
+    for right, mistake in wrong.values():
+        text = text.replace(right, mistake)
+    said = site.apply(text, "missing.yaml", status=2).splitlines()
+    assert said[0].startswith("cannot read missing.yaml")
+    assert [int(it.split(":")[1]) for it in said[1:]] == list(wrong), said
+    site.expect(EMPTY)
 
 
 def test_strimzis_resources_mean_what_they_mean_to_strimzi(shop: Site) -> None:

@@ -80,6 +80,34 @@ def test_consume_reads_from_and_up_to_an_offset_or_a_time(run: Shell):
     assert run("consume $T -p 0 -f value --offset 9 --until 99").split() == ["9", "n"]
 
 
+def test_a_reset_that_would_move_nothing_or_go_to_1970_is_refused(run: Shell):
+    assert "not found" in run("group reset-offsets $T --all-topics --to-latest --execute", 1)
+    run("group reset-offsets $T --topic $T --to-offset 4 --execute")
+    for timestamp, unit in [(1_798_000_000, "seconds"), (1_798_000_000 * 10**9, "nanoseconds")]:
+        said = run(f"group reset-offsets $T --all-topics --to-timestamp {timestamp} --execute", 2)
+        assert f"like {unit}" in said and "write 1798000000000" in said
+    for line in ["consume $T -e --offset @1798000000", "search $T x --since 1798000000"]:
+        assert "like seconds" in run(line, 2)
+    for where in ["--to-datetime 20270104", "--by-duration 30"]:
+        run(f"group reset-offsets $T --all-topics {where} --execute", 2)
+    assert run.committed("$T") == [4, 0]
+
+
+def test_all_commands_read_the_same_times_and_durations(run: Shell):
+    run("produce $T -p 0 n")
+    reset = lambda where: run.json(f"group reset-offsets $T --topic $T:0 {where}")[0]["new"]
+    assert reset("--by-duration 1h") == reset("--by-duration PT1H") == 10
+    for time in ["1h30m", "-2d", "P1D", "now-1w", "2001-01-04", "'2001-01-04 10:00+02:00'", "@11000"]:
+        assert reset(f"--to-datetime {time}") == 10
+        assert run.values(f"--offset {time}") == "n"
+        assert run.json(f"topic delete-records $T --before {time} --dry-run")["records"] == 10
+        assert command(run.at, *run.words(f"search $T '*' -f value --since {time}"), status=0).stdout == "n\n"
+    run("topic create $T-2 -c retention.ms=7d")
+    run("config set --topic $T-2 segment.ms=1h30m")
+    assert run.json("topic describe $T-2")[0]["config"] == {"retention.ms": "604800000", "segment.ms": "5400000"}
+    run("config set --group $T share.auto.offset.reset=by_duration:1h")
+
+
 def test_a_tombstone_is_null_and_headers_are_shown(run: Shell):
     run("produce $T -p 1 -K = -Z -H why=gone", given="a=\nb=1\nc=\r\n")
     run("produce $T -p 1 -K = d=")
@@ -256,6 +284,25 @@ def test_segments_are_dumped_without_a_broker_and_damage_is_named(start_broker, 
         (tmp_path / "copy.log").write_bytes(content)
         said = run(f"dump-log {tmp_path}/copy.log --records", status)
         assert words in said and said.count("valid=true") == valid, said
+
+
+@pytest.mark.chronik_only
+def test_directories_are_dumped_with_a_word_of_the_journal(start_broker, topic: str, tmp_path: Path):
+    node = start_broker(properties=SETTINGS)
+    run = Shell(node, topic)
+    run("produce $T first")
+    node.stop()
+    (segment,) = node.data_dir.rglob(f"{topic}-0*/*.log")
+    places = (segment, segment.parent, node.data_dir)
+    for place in places:
+        said = run(f"dump-log {place} --records")
+        assert "-> first" in said and "note:" not in said
+    node.start()
+    for place in places:
+        assert "only in its journal" in command(None, "dump-log", place, status=0).stderr
+    (tmp_path / "logs").mkdir()
+    (tmp_path / "logs/server.log").write_text("a line of text\n")
+    assert "no segment files" in run(f"dump-log {tmp_path}/logs", 2)
 
 
 def test_log_levels_and_features_are_changed(run: Shell):

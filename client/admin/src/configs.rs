@@ -2,6 +2,7 @@
 
 mod dry_run;
 mod history;
+mod risks;
 pub(super) mod words;
 
 use std::collections::BTreeMap;
@@ -9,14 +10,15 @@ use std::collections::BTreeMap;
 use chronik_client::{Client, ClientError, ClientResult, OrRefused, check, described};
 pub use chronik_client_core::calls::ConfigResource;
 use chronik_client_core::{BrokerError, Call, Target, calls};
-use chronik_model::ErrorCode;
+use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
 use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use chronik_status::config::{Answer, CONFIG_TAG, Question};
+use chronik_status::config::{Answer, CONFIG_TAG, NODE_TAG, Question};
 use serde::Serialize;
 
 pub use dry_run::Forecast;
 pub use history::{HistoryEntry, history, reversal};
+pub use risks::{cautions, warnings_of_replicas};
 
 /// A change of one resource.
 #[derive(Debug)]
@@ -101,14 +103,50 @@ pub fn entries(
     keys: &[String],
 ) -> ClientResult<Vec<ConfigEntry>> {
     let request = question_about(resource, keys, &Question::Counts);
+    entries_in(&client.call(target(resource), &request)?, resource, keys)
+}
+
+/// The configuration of a broker, also through a forwarding listener.
+///
+/// # Errors
+/// Those of [`entries`].
+pub fn of_broker(client: &mut Client, node: NodeId) -> ClientResult<Vec<ConfigEntry>> {
+    let resource = ConfigResource::Broker(node);
+    let request = question_about(&resource, &[], &Question::Counts);
+    entries_in(&ask_broker(client, node, request)?, &resource, &[])
+}
+
+/// A forwarding listener shows no other broker, and hands the request on.
+fn ask_broker(
+    client: &mut Client,
+    node: NodeId,
+    request: DescribeConfigsRequest,
+) -> ClientResult<DescribeConfigsResponse> {
+    let target = match client.nodes()?.contains(&node) {
+        true => Target::Broker(node),
+        false => Target::Any,
+    };
+    let id = node.0.to_be_bytes().to_vec();
+    client.call(
+        target,
+        &request.with_unknown_tagged_field(NODE_TAG, id.into()),
+    )
+}
+
+fn entries_in(
+    answer: &DescribeConfigsResponse,
+    resource: &ConfigResource,
+    keys: &[String],
+) -> ClientResult<Vec<ConfigEntry>> {
     let what = &format!("read the configuration of {}", title(resource));
-    let answer = client.call(target(resource), &request)?;
     let left_out = || ClientError::refused(what, ErrorCode::UnknownServerError.code(), None);
     let result = answer.results.first().ok_or_else(left_out)?;
     check(result.error_code, result.error_message.as_deref(), what)?;
-    let counts = match answer_in(&answer) {
+    let counts = match answer_in(answer) {
         Some(Answer::Counts(counts)) => counts,
-        Some(Answer::History(_) | Answer::DryRun(_)) | None => BTreeMap::new(),
+        Some(Answer::History(_) | Answer::DryRun(_) | Answer::Risks { .. }) | None => {
+            BTreeMap::new()
+        }
     };
     let mut entries: Vec<_> = result
         .configs

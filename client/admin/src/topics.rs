@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client::{Client, ClientResult, KeyValue, OrRefused, list_offset};
-use chronik_client_core::calls::{self, EARLIEST, LATEST, Topic, wire_name};
+use chronik_client::{Client, ClientResult, KeyValue, OrRefused, list_offset, parse_setting};
+use chronik_client_core::calls::{self, EARLIEST, IfMissing, LATEST, Topic, wire_name};
 use chronik_client_core::{Answer, Call, Target};
 use chronik_model::{ErrorCode, IntoBTree, TopicName};
 use chronik_protocol::ApiKey;
@@ -26,8 +26,8 @@ pub struct NewTopic {
     /// Replicas of each partition; without it the broker's default.replication.factor.
     #[arg(short, long, alias = "replication-factor", value_name = "COUNT", value_parser = clap::value_parser!(i16).range(1..))]
     pub replicas: Option<i16>,
-    /// Configuration of the topics, repeatable.
-    #[arg(short, long, value_name = "KEY=VALUE")]
+    /// Configuration of the topics, such as retention.ms=7d; repeatable.
+    #[arg(short, long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub config: Vec<KeyValue>,
 }
 
@@ -138,6 +138,16 @@ pub fn plan_deletion(
         outcomes.push(outcome("delete topic", name.as_str(), code.code(), None));
     }
     Ok((outcomes, Deletion::plan(client, &found, ResetTo::Latest)?))
+}
+
+/// Whether the client may not describe one of these topics. Brokers say so whether or not it exists.
+///
+/// # Errors
+/// Those of [`Client::call`].
+pub fn is_any_hidden(client: &mut Client, names: &[TopicName]) -> ClientResult<bool> {
+    let metadata = client.ask_any(&calls::metadata(Some(names), IfMissing::Fail))?;
+    let refused = ErrorCode::TopicAuthorizationFailed.code();
+    Ok(metadata.topics.iter().any(|it| it.error_code == refused))
 }
 
 /// What the leader of a partition says of its log; nothing where the partition has no leader.

@@ -162,25 +162,36 @@ pub fn list(
 ) -> ClientResult<Vec<Transaction>> {
     let call = calls::list_transactions(producers, wanted);
     let mut all = Retry::within(client.timeout()).run(ClientError::may_pass, |_| {
-        let mut states = Vec::new();
+        let mut all = Vec::new();
         for node in client.nodes()? {
             let listed = client.call(Target::Broker(node), &call)?;
-            for ids in listed.or_refused("list the transactions")?.chunks(AT_ONCE) {
-                let call = calls::describe_transactions(ids);
-                states.extend(client.call(Target::Broker(node), &call)?);
-            }
+            let ids = listed.or_refused("list the transactions")?;
+            all.extend(describe_at(client, Target::Broker(node), &ids)?);
         }
-        states.retain(|it| it.error_code != ErrorCode::TransactionalIdNotFound.code());
-        states
-            .iter()
-            .map(transaction_of)
-            .collect::<ClientResult<Vec<_>>>()
+        Ok(all)
     })?;
     // An id may change its state between the two requests.
     all.retain(|it| wanted.is_empty() || wanted.contains(&&*it.state));
     all.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
     all.dedup_by(|a, b| a.transactional_id == b.transactional_id);
     Ok(all)
+}
+
+/// Those of the ids that a broker has listed, and still has.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`ClientError::Refused`] for any id.
+pub fn describe_at(
+    client: &mut Client,
+    broker: Target,
+    ids: &[String],
+) -> ClientResult<Vec<Transaction>> {
+    let mut states = Vec::new();
+    for some in ids.chunks(AT_ONCE) {
+        states.extend(client.call(broker.clone(), &calls::describe_transactions(some))?);
+    }
+    states.retain(|it| it.error_code != ErrorCode::TransactionalIdNotFound.code());
+    states.iter().map(transaction_of).collect()
 }
 
 /// One transactional id.

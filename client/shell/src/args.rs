@@ -1,7 +1,6 @@
 //! Values as people write them, for every program that is a client.
 
 use std::str::FromStr;
-use std::time::Duration;
 
 use chronik_client_core::calls::IsolationLevel;
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
@@ -133,40 +132,6 @@ pub fn parse_offset(text: &str) -> Result<Offset, String> {
     }
 }
 
-/// A whole number with a unit (`ms`, `s`, `m`, `h`); seconds without one. Zero is refused, and so
-/// is more than 24 hours.
-///
-/// # Errors
-/// What was expected.
-pub fn parse_duration(text: &str) -> Result<Duration, String> {
-    let duration = Duration::from_millis(parse_period_ms(text)?.unsigned_abs());
-    if duration.is_zero() || duration > MAX_DURATION {
-        return Err("expected 1ms to 24h".to_owned());
-    }
-    Ok(duration)
-}
-
-/// The same in ms, of any length, and also in days (`d`).
-///
-/// # Errors
-/// What was expected.
-pub fn parse_period_ms(text: &str) -> Result<i64, String> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let unit_ms = match unit {
-        "ms" => 1,
-        "" | "s" => 1_000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return Err("expected a number and a unit: 500ms, 10s, 2m, 1h".to_owned()),
-    };
-    let number: i64 = number
-        .parse()
-        .map_err(|error| format!("no whole number: {error}"))?;
-    Ok(number.saturating_mul(unit_ms))
-}
-
 /// Bytes per second, with K, M or G for powers of 1,024.
 ///
 /// # Errors
@@ -181,6 +146,3 @@ pub fn parse_rate(text: &str) -> Result<u64, String> {
     rate.filter(|rate| *rate > 0)
         .ok_or_else(|| "expected bytes per second above zero, such as 500K, 50M or 1G".to_owned())
 }
-
-/// Keeps every duration within the `i32` milliseconds of the protocol.
-const MAX_DURATION: Duration = Duration::from_secs(24 * 3600);

@@ -23,12 +23,13 @@ mod socket;
 mod status;
 mod stream;
 pub mod system;
+mod time;
 mod transport;
 mod writer;
 
 pub use args::{
-    Acks, CompressionArg, Isolation, KeyValue, parse_duration, parse_node, parse_offset,
-    parse_partition, parse_period_ms, parse_rate, parse_topic,
+    Acks, CompressionArg, Isolation, KeyValue, parse_node, parse_offset, parse_partition,
+    parse_rate, parse_topic,
 };
 pub use chronik_client_core::calls::{
     self, EARLIEST, IfMissing, LATEST, Partition, Topic, aborted_in, wire_group, wire_name,
@@ -52,4 +53,8 @@ pub use retry::Retry;
 pub use share::{Lent, ShareMember};
 pub use status::{ask_status, ask_turn, name_transactions};
 pub use system::now_ms;
+pub use time::{
+    duration_ms, parse_age_ms, parse_ago_ms, parse_duration, parse_period_ms, parse_setting,
+    parse_time_ms, parse_timestamp_ms, parse_when, setting_value,
+};
 pub use writer::{NewRecord, WriteOptions, Writer, Written};

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use chronik_runtime::java::JavaOptions;
 use chronik_security::sasl::{Credentials, LoginModule, Mechanism};
-use chronik_tls::client_config;
+use chronik_tls::{TlsContext, TlsError, TlsFiles, TlsSettings};
 use clap::Args;
 use rustls::ClientConfig;
 
@@ -47,6 +47,8 @@ pub struct LoginArgs {
 #[derive(Debug, Clone, Default)]
 pub struct Login {
     tls: Option<Arc<ClientConfig>>,
+    /// Of its certificate.
+    subject: Option<Arc<str>>,
     sasl: Option<Arc<Sasl>>,
     client_id: Option<Arc<str>>,
     dial: Option<Dial>,
@@ -91,6 +93,7 @@ impl Login {
     pub fn new(tls: Option<Arc<ClientConfig>>, credentials: Option<Credentials>) -> Self {
         Self {
             tls,
+            subject: None,
             sasl: credentials.map(|it| Arc::new(Sasl::Fixed(it))),
             client_id: None,
             dial: None,
@@ -162,6 +165,25 @@ impl Login {
         }
     }
 
+    /// The names by which brokers usually know the client. No request tells which one counts: they may shorten a certificate's
+    /// subject to its common name, or take another claim of a token.
+    pub fn usual_names(&self) -> Vec<String> {
+        match self.sasl.as_deref() {
+            Some(Sasl::Fixed(credentials)) => Vec::from_iter(credentials.user().map(str::to_owned)),
+            Some(Sasl::Bearer(tokens)) => Vec::from_iter(tokens.subject()),
+            None => {
+                let subject = self.subject.as_deref();
+                let common =
+                    subject.and_then(|it| it.split(',').find_map(|it| it.strip_prefix("CN=")));
+                subject
+                    .into_iter()
+                    .chain(common)
+                    .map(str::to_owned)
+                    .collect()
+            }
+        }
+    }
+
     pub(crate) const fn tls(&self) -> Option<&Arc<ClientConfig>> {
         self.tls.as_ref()
     }
@@ -184,10 +206,19 @@ impl Login {
         let tls = has_tls.then(|| {
             let ssl = properties.for_tls()?;
             let read = |path: &str| read_file(Path::new(path));
-            client_config(&|key| ssl.get(key).cloned(), &read).map_err(|it| it.0)
+            let open = || -> Result<_, TlsError> {
+                let settings = TlsSettings::read(&|key| ssl.get(key).cloned())?;
+                let files = TlsFiles::read(&settings, &read)?;
+                let context = TlsContext::new(settings, &files)?;
+                let subject = context.chain().first().map(|it| Arc::from(&*it.subject));
+                Ok((context.client()?, subject))
+            };
+            open().map_err(|it| it.0)
         });
+        let (tls, subject) = tls.transpose()?.unzip();
         Ok(Self {
-            tls: tls.transpose()?,
+            tls,
+            subject: subject.flatten(),
             sasl: has_sasl
                 .then(|| sasl(properties, java))
                 .transpose()?

@@ -103,5 +103,6 @@ fn put_bytes(fields: &mut Map<String, Value>, name: &str, bytes: Option<&[u8]>, 
 }
 
 fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    let halves = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    (halves.filter_map(|half| char::from_digit(half.into(), 16))).collect()
 }

@@ -22,6 +22,10 @@ impl Partitioner {
         }
     }
 
+    pub(crate) fn has(&self, index: PartitionIndex) -> bool {
+        (0..self.partition_count).contains(&index.0)
+    }
+
     /// The partition of the next record.
     pub(crate) fn choose(&self, key: Option<&[u8]>) -> PartitionIndex {
         key.and_then(|key| partition_for_key(key, self.partition_count))

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use chronik_client_core::Call;
 use chronik_client_core::calls::{self, IfMissing, PartitionProduceResponse};
 use chronik_model::batch::{BatchBuilder, BatchSpec, BuildError, Header};
@@ -43,13 +42,19 @@ pub struct WriteOptions {
     pub partition: Option<PartitionIndex>,
 }
 
-/// A key and a value to be written.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewRecord {
+/// A record to be written.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct NewRecord<'a> {
     /// Its key.
-    pub key: Option<Bytes>,
-    /// Its value.
-    pub value: Bytes,
+    pub key: Option<&'a [u8]>,
+    /// `None` for a tombstone.
+    pub value: Option<&'a [u8]>,
+    /// They follow those of the [`WriteOptions`].
+    pub headers: &'a [Header<'a>],
+    /// Without it the present time.
+    pub timestamp_ms: Option<i64>,
+    /// It overrules the [`WriteOptions`] and the key.
+    pub partition: Option<PartitionIndex>,
 }
 
 /// Where a batch went.
@@ -94,23 +99,26 @@ impl<'a> Writer<'a> {
         })
     }
 
-    /// Takes a record into the batch of its partition; sends that batch first when it is full.
+    /// Refuses a partition that the topic lacks, before a record for it is added.
     ///
     /// # Errors
-    /// As [`Self::send_next`].
-    pub fn add(&mut self, record: &NewRecord) -> ClientResult<Option<Written>> {
-        self.add_parts(record.key.as_deref(), Some(&record.value), &[])
+    /// [`ClientError::Usage`], and those of [`Client::topic`].
+    pub fn check_partition(&mut self, index: PartitionIndex) -> ClientResult<()> {
+        if self.partitioner.has(index) {
+            return Ok(());
+        }
+        let topic = self.client.topic(&self.topic, IfMissing::Fail)?;
+        Err(no_such_partition(&topic, index))
     }
 
-    /// The same for a record that may lack a value, and has a number such as that of its line. The numbers must rise.
+    /// [`Self::add`] for a record that has a number, such as that of its line. The numbers must rise.
     pub fn add_numbered(
         &mut self,
         number: u64,
-        key: Option<&[u8]>,
-        value: Option<&[u8]>,
+        record: &NewRecord<'_>,
     ) -> ClientResult<Option<Written>> {
         self.number = number;
-        self.add_parts(key, value, &[])
+        self.add(record)
     }
 
     /// The numbers of the first record that is not known to be written, and of the last that was added.
@@ -119,21 +127,20 @@ impl<'a> Writer<'a> {
         Some((*self.first_numbers.values().min()?, self.number))
     }
 
-    /// The same for a record that may lack a value, or has headers of its own.
-    pub fn add_parts(
-        &mut self,
-        key: Option<&[u8]>,
-        value: Option<&[u8]>,
-        own_headers: &[Header<'_>],
-    ) -> ClientResult<Option<Written>> {
-        let (mut partition, mut written) = (self.partition_of(key), None);
-        let size = size_bound(key, value, headers(&self.options, own_headers));
+    /// Takes a record into the batch of its partition; sends that batch first when it is full.
+    ///
+    /// # Errors
+    /// As [`Self::send_next`].
+    pub fn add(&mut self, record: &NewRecord<'_>) -> ClientResult<Option<Written>> {
+        let (key, value) = (record.key, record.value);
+        let (mut partition, mut written) = (self.partition_of(record), None);
+        let size = size_bound(key, value, headers(&self.options, record.headers));
         let waiting = self.pending.get(&partition);
         if waiting.is_some_and(|batch| batch.size_bytes() + size > MAX_BATCH_BYTES) {
             if let Some(batch) = self.pending.remove(&partition) {
                 written = Some(self.send(partition, batch)?);
             }
-            partition = self.partition_of(key);
+            partition = self.partition_of(record);
         }
         self.first_numbers.entry(partition).or_insert(self.number);
         let spec = BatchSpec {
@@ -144,17 +151,17 @@ impl<'a> Writer<'a> {
             .pending
             .entry(partition)
             .or_insert_with(|| BatchBuilder::new(spec));
-        let headers = Vec::from_iter(headers(&self.options, own_headers));
+        let headers = Vec::from_iter(headers(&self.options, record.headers));
+        let timestamp_ms = record.timestamp_ms.unwrap_or_else(now_ms);
         batch
-            .append(now_ms(), key, value, &headers)
+            .append(timestamp_ms, key, value, &headers)
             .map_err(|error| not_built(&error))?;
         Ok(written)
     }
 
-    fn partition_of(&self, key: Option<&[u8]>) -> PartitionIndex {
-        self.options
-            .partition
-            .unwrap_or_else(|| self.partitioner.choose(key))
+    fn partition_of(&self, record: &NewRecord<'_>) -> PartitionIndex {
+        let named = record.partition.or(self.options.partition);
+        named.unwrap_or_else(|| self.partitioner.choose(record.key))
     }
 
     /// Sends one of the batches that wait; `None` when all are written.

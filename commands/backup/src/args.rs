@@ -3,8 +3,10 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_cli::transfer::selection::{Selection, parse_age, parse_time};
-use chronik_client::{KeyValue, parse_duration, parse_rate, parse_topic};
+use chronik_cli::transfer::selection::Selection;
+use chronik_client::{
+    KeyValue, parse_ago_ms, parse_duration, parse_rate, parse_setting, parse_topic, parse_when,
+};
 use chronik_model::TopicName;
 use clap::{Args, Subcommand};
 
@@ -94,7 +96,7 @@ pub(crate) struct RestoreOptions {
     #[arg(long, value_parser = clap::value_parser!(i16).range(1..), value_name = "N")]
     pub(crate) replicas: Option<i16>,
     /// A setting for every restored topic, in place of its own.
-    #[arg(long, value_name = "KEY=VALUE")]
+    #[arg(long, value_name = "KEY=VALUE", value_parser = parse_setting)]
     pub(crate) set: Vec<KeyValue>,
     /// A setting of the topics that is not restored.
     #[arg(long, value_name = "KEY")]
@@ -139,7 +141,7 @@ pub struct PruneArgs {
     /// A directory, or s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX.
     pub(crate) place: String,
     /// Snapshots of this age or younger stay (12h, 30d, 4w).
-    #[arg(long = "keep", value_parser = parse_age, value_name = "DURATION")]
+    #[arg(long = "keep", value_parser = parse_ago_ms, value_name = "DURATION")]
     pub(crate) keep_since_ms: i64,
     /// Only say what would be removed.
     #[arg(long)]
@@ -149,10 +151,15 @@ pub struct PruneArgs {
 /// One snapshot of a backup; the newest unless it is said.
 #[derive(Debug, Clone, Copy, Args)]
 pub(crate) struct Which {
-    /// The newest snapshot up to this time (2026-12-24T09:50Z, now-2h).
-    #[arg(long = "at", value_parser = parse_time, value_name = "TIME")]
+    /// The newest snapshot up to this time (2026-12-24T09:50Z, or 2h for so long ago).
+    #[arg(long = "at", allow_hyphen_values = true, value_parser = parse_last_ms, value_name = "TIME")]
     pub(crate) at_ms: Option<i64>,
     /// The snapshot with this number.
     #[arg(long = "snapshot", conflicts_with = "at_ms", value_name = "NUMBER")]
     pub(crate) number: Option<u64>,
+}
+
+/// A date includes the snapshots of its whole day.
+fn parse_last_ms(text: &str) -> Result<i64, String> {
+    parse_when(text).map(|it| *it.end())
 }

@@ -14,6 +14,7 @@ mod digest;
 mod drill;
 mod elsewhere;
 mod inspect;
+mod newest;
 mod prune;
 mod restore;
 mod snapshot;
@@ -31,6 +32,7 @@ use elsewhere::Elsewhere;
 
 pub use args::BackupCommand;
 pub use drill::{StartThrowaway, Throwaway};
+pub use newest::newest;
 
 /// Runs a command. Results go to standard output; progress and one line about a failure go to standard error.
 ///

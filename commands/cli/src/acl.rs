@@ -1,7 +1,10 @@
 //! `acl create|list|delete`.
 
+use std::collections::BTreeSet;
+
 use chronik_admin::acls::{self, Acl, Selection};
 use chronik_client::{Client, ClientError, ClientResult};
+use chronik_model::IntoBTree;
 use clap::{Args, Subcommand};
 
 use crate::output::{Output, UNCHANGED, warn};
@@ -48,14 +51,8 @@ pub(crate) fn run(
     let shown = match command {
         AclCommand::Create(selection) => {
             let created = acls::create(client, selection)?;
-            // Unlike a topic, a group or a user may have such a name.
-            let is_odd = |it: &&String| it.ends_with('*') && *it != "*" && *it != "User:*";
-            let names = created.iter().flat_map(|it| [&it.name, &it.principal]);
-            if let Some(name) = names.filter(is_odd).min() {
-                warn(&format!(
-                    "the * in '{name}' is no wildcard. Resources can have a prefix, with --pattern prefixed; principals can not"
-                ));
-            }
+            let warnings: BTreeSet<_> = created.iter().filter_map(Acl::warning).into_btree();
+            warnings.iter().for_each(|it| warn(it));
             created
         }
         AclCommand::List(selection) => {

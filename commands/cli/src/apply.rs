@@ -5,8 +5,11 @@
 
 mod change;
 mod current;
+mod effects;
 mod export;
 mod files;
+mod mistakes;
+mod omissions;
 mod plan;
 mod settings;
 mod strimzi;
@@ -24,7 +27,10 @@ use serde::Serialize;
 
 use self::change::{Change, Difference, Passwords};
 use self::current::Current;
+use self::effects::Effect;
 pub(crate) use self::export::{ExportArgs, export};
+use self::mistakes::Mistakes;
+use self::plan::Plan;
 use self::wanted::Wanted;
 use crate::output::{Output, prefixed, tell};
 use crate::report::count;
@@ -38,13 +44,13 @@ pub struct ApplyArgs {
     /// Files as `export` writes them, or with Strimzi's KafkaTopic and KafkaUser; directories of them; or - for standard input.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Change nothing: show the plan, and exit with 3 if the cluster differs.
+    /// Change nothing: show the plan with the records that it deletes, and exit with 3 if the cluster differs.
     #[arg(long)]
     dry_run: bool,
     /// Remove the other settings, ACLs, quotas and mechanisms of the topics, principals and clients in the files.
     #[arg(long)]
     prune: bool,
-    /// Delete everything of these kinds that the files do not list, except internal topics and your own user.
+    /// Delete everything of these kinds that the files do not list, except internal topics, and your own user with its permissions.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     delete_unlisted: Vec<Kind>,
     /// Allow changes that may delete records: a lower retention, another cleanup policy, unclean elections, or the deletion of a topic.
@@ -78,6 +84,8 @@ described! {
         pub changes: Vec<Difference>,
         /// What only the cluster has, and --prune would remove.
         pub kept: Vec<Difference>,
+        /// In a dry run, what the changes would do to stored records.
+        pub effects: Vec<Effect>,
         /// What was skipped, or needs attention.
         pub notes: Vec<String>,
     }
@@ -99,24 +107,14 @@ impl Kind {
 /// Runs `apply`.
 ///
 /// # Errors
-/// [`ClientError::Usage`] for a mistake in a file, with its line, and [`ClientError::No`] if records or passwords may be lost
+/// [`ClientError::Usage`] for mistakes in the files, each with its line, and [`ClientError::No`] if records or passwords may be lost
 /// without the flag for that. Nothing was changed then. A later failure comes with the changes that were made.
 pub(crate) fn run(args: &ApplyArgs, client: &mut Client) -> ClientResult<Output> {
-    let wanted = Wanted::of(
-        &files::documents(&args.files)?,
-        args.strimzi_cluster.as_deref(),
-    )?;
-    let current = Current::read(client, &wanted.kinds, |it| wanted.topics.contains_key(it))?;
-    let mut plan = plan::plan(&wanted, &current, args)?;
-    let mut passwords = Passwords::new();
-    for name in plan.changes.iter().filter_map(Change::needs_password) {
-        match files::password(name, &wanted.users[name], args.passwords.as_deref()) {
-            // The check of a pull request often runs without secrets.
-            Err(missing) if args.dry_run => plan.notes.push(missing.to_string()),
-            password => drop(passwords.insert(name, password?)),
-        }
-    }
-    each(&plan.changes, "checked", |it| it.validate(client, &wanted)).1?;
+    let mut mistakes = Mistakes::default();
+    let checked = checked_plan(args, client, &mut mistakes);
+    // A later failure may be the effect of a mistake.
+    mistakes.check()?;
+    let (current, mut plan, passwords) = checked?;
     let missing = plan.missing_flags(args);
     if !missing.is_empty() && !args.dry_run {
         return Err(ClientError::No(format!(
@@ -125,6 +123,9 @@ pub(crate) fn run(args: &ApplyArgs, client: &mut Client) -> ClientResult<Output>
         )));
     }
     plan.notes.extend(missing);
+    for change in &plan.changes {
+        plan.notes.extend(change.warnings(client, args.dry_run));
+    }
     let (done, outcome) = match args.dry_run {
         true if plan.changes.is_empty() && plan.kept.is_empty() => (0, Ok(())),
         true => (
@@ -141,7 +142,16 @@ pub(crate) fn run(args: &ApplyArgs, client: &mut Client) -> ClientResult<Output>
             .flat_map(|it| it.differences(&current))
             .collect()
     };
+    let mut effects = Vec::new();
+    if args.dry_run {
+        let forecast = |it: &Change| {
+            effects.extend(Effect::of(it, client));
+            Ok(())
+        };
+        each(&plan.changes, "examined", forecast).1?;
+    }
     let applied = Applied {
+        effects,
         changes: differences(&plan.changes[..done]),
         kept: differences(&plan.kept),
         notes: plan.notes,
@@ -156,6 +166,29 @@ pub(crate) fn run(args: &ApplyArgs, client: &mut Client) -> ClientResult<Output>
         )),
     };
     Ok(Output::new(&applied, applied.lines(summary)).failing(outcome.err()))
+}
+
+/// The plan for what is right in the files, after the brokers have validated it. It must not be carried out if there are `mistakes`.
+fn checked_plan(
+    args: &ApplyArgs,
+    client: &mut Client,
+    mistakes: &mut Mistakes,
+) -> ClientResult<(Current, Plan, Passwords)> {
+    let documents = files::documents(&args.files, mistakes);
+    let wanted = Wanted::of(&documents, args.strimzi_cluster.as_deref(), mistakes)?;
+    let current = Current::read(client, &wanted.kinds, |it| wanted.topics.contains_key(it))?;
+    let mut plan = plan::plan(&wanted, &current, args, mistakes)?;
+    let mut passwords = Passwords::new();
+    for name in plan.changes.iter().filter_map(Change::needs_password) {
+        match files::password(name, &wanted.users[name], args.passwords.as_deref()) {
+            // The check of a pull request often runs without secrets.
+            Err(missing) if args.dry_run => plan.notes.push(missing.to_string()),
+            password => passwords.extend(mistakes.note(password).map(|it| (name.to_owned(), it))),
+        }
+    }
+    let validate = |it: &Change| it.validate(client, &wanted, mistakes);
+    each(&plan.changes, "checked", validate).1?;
+    Ok((current, plan, passwords))
 }
 
 /// Works until the first failure, and shows its progress. Returns how many changes have passed.
@@ -183,6 +216,7 @@ impl Applied {
         if !self.changes.is_empty() {
             parts.push(Table::of(&self.changes).lines());
         }
+        parts.extend(self.effects.iter().map(Effect::paragraph));
         if !self.kept.is_empty() {
             parts.push(
                 [

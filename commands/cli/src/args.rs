@@ -7,8 +7,9 @@ use chronik_admin::configs::ConfigResource;
 use chronik_admin::groups::{ResetTo, TopicSelection};
 use chronik_admin::topics::NewTopic;
 use chronik_client::{
-    Acks, BrokerAddress, CompressionArg, KeyValue, LoginArgs, parse_duration, parse_node,
-    parse_offset, parse_partition, parse_topic,
+    Acks, BrokerAddress, CompressionArg, KeyValue, LoginArgs, parse_age_ms, parse_duration,
+    parse_node, parse_offset, parse_partition, parse_setting, parse_time_ms, parse_timestamp_ms,
+    parse_topic,
 };
 use chronik_model::{NodeId, Offset, PartitionIndex, TopicName};
 use clap::{Args, Subcommand, ValueEnum};
@@ -20,11 +21,11 @@ use crate::config::{ChangeArgs, RevertArgs};
 use crate::consume::ConsumeArgs;
 use crate::dump_log::DumpLogArgs;
 use crate::lists::{GroupListArgs, TopicListArgs};
+use crate::produce::InputArgs;
 use crate::quota::QuotaCommand;
 use crate::schema::{EncodeArgs, SchemaArgs};
 use crate::search::SearchArgs;
 use crate::terminal::Confirmation;
-use crate::time::{parse_datetime, parse_iso_duration};
 use crate::token::TokenCommand;
 use crate::transaction::TransactionCommand;
 use crate::user::UserCommand;
@@ -127,8 +128,6 @@ pub enum ClientCommand {
     /// Look after the nodes of a cluster.
     #[command(subcommand)]
     Cluster(ClusterCommand),
-    /// Check addresses, peers, quorum, replicas, disks, clocks and open files; exit with 3 on a problem.
-    Doctor,
     /// Print the batches of segment files, without a broker; exit with 3 if one is damaged.
     DumpLog(DumpLogArgs),
 }
@@ -233,6 +232,9 @@ pub struct ProduceArgs {
     /// Values to write; without any, the lines of standard input.
     #[arg(value_name = "VALUE")]
     pub values: Vec<String>,
+    /// What a line is.
+    #[command(flatten)]
+    pub input: InputArgs,
     /// Split each value into key and value at the first occurrence of this text.
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = parse_non_empty)]
     pub key_separator: Option<String>,
@@ -372,18 +374,18 @@ pub struct GroupResetArgs {
     )]
     pub shift_by: Option<i64>,
     /// To the first record at or after this time, in milliseconds since 1970.
-    #[arg(long, group = "where", value_name = "MILLISECONDS")]
+    #[arg(long, group = "where", value_name = "MILLISECONDS", value_parser = parse_timestamp_ms)]
     pub to_timestamp: Option<i64>,
-    /// To the first record at or after this time, like 2026-03-01T12:30:00.000, in UTC or with a zone (+02:00).
-    #[arg(long, group = "where", value_name = "TIME", value_parser = parse_datetime)]
+    /// To the first record at or after this time, like 2026-03-01 or 2026-03-01T12:30, in UTC or with a zone (+02:00).
+    #[arg(long, group = "where", value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time_ms)]
     pub to_datetime: Option<i64>,
-    /// To the first record that is no older than this, like P7D, PT12H or PT30M.
+    /// To the first record that is no older than this, like 30m, 7d or PT12H.
     #[arg(
         long,
         group = "where",
         value_name = "DURATION",
         allow_hyphen_values = true,
-        value_parser = parse_iso_duration
+        value_parser = parse_age_ms
     )]
     pub by_duration: Option<i64>,
     /// To all offsets of this other group. That also saves them under a new name.
@@ -448,8 +450,8 @@ pub enum ConfigCommand {
         /// Whose configuration.
         #[command(flatten)]
         resource: ResourceArgs,
-        /// Keys with their new values.
-        #[arg(required = true, value_name = "KEY=VALUE")]
+        /// Keys with their new values. A duration can have a unit, as in retention.ms=7d.
+        #[arg(required = true, value_name = "KEY=VALUE", value_parser = parse_setting)]
         entries: Vec<KeyValue>,
         /// How to go about it.
         #[command(flatten)]

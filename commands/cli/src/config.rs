@@ -140,5 +140,6 @@ fn alter(
     {
         warn(warning);
     }
+    alteration.warnings(client).iter().for_each(|it| warn(it));
     Ok(Table::of(&altered).into())
 }

@@ -2,25 +2,44 @@
 
 mod queues;
 mod registry;
+mod settings;
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use chronik_client::{
     BrokerAddress, Client, ClientError, ClientResult, Connection, IfMissing, Login, ask_status,
-    calls, name_transactions, now_ms, plain,
+    calls, name_transactions, now_ms, parse_period_ms, plain,
 };
 use chronik_model::IntoBTree;
-use chronik_status::{ClusterStatus, Finding, Level, examine};
+pub use chronik_status::NewestSnapshot;
+use chronik_status::{BackupCheck, ClusterStatus, Finding, Level, examine};
+use clap::Args;
 
 use crate::args::GlobalArgs;
+use crate::error::CommandError;
 use crate::output::Output;
 
 /// Addresses that are tried at the same time.
 const PARALLEL: usize = 32;
 const MAX_CLOCK_DISTANCE_MS: u64 = 1_000;
 const ADVERTISE: &str = "If the node runs and is not paused, set advertised.listeners, or kafka under [advertise], to an address that leads clients to this very node.";
+
+/// Arguments of `doctor`.
+#[derive(Debug, Clone, Args)]
+pub struct DoctorArgs {
+    /// Check that this backup still runs: a directory or a bucket, as for `backup create`.
+    #[arg(long, value_name = "PLACE")]
+    backup: Vec<String>,
+    /// A backup has stopped if its newest snapshot is older (30m, 8d).
+    #[arg(long, value_name = "DURATION", value_parser = parse_period_ms, default_value = "25h", requires = "backup")]
+    backup_max_age: i64,
+}
+
+/// Reads the newest snapshot of a place within a timeout. The crate that knows the format imports this one.
+pub type ReadBackup = fn(&str, Duration) -> Result<Option<NewestSnapshot>, CommandError>;
 
 /// What a client finds at one address.
 #[derive(Debug)]
@@ -37,14 +56,31 @@ struct Visit {
 
 type Visited = (BrokerAddress, ClientResult<Visit>);
 
-pub(crate) fn run(globals: &GlobalArgs, login: &Login) -> Output {
-    let findings = diagnose(&globals.brokers, login, globals.request_timeout());
-    let problems = findings
-        .iter()
-        .filter(|it| it.level == Level::Problem)
-        .count();
-    let failure = (problems > 0).then(|| ClientError::No(format!("problems found: {problems}")));
-    Output::new(&findings, findings.iter().map(text).collect()).failing(failure)
+/// Prints all findings. The status is 3 if one is a problem.
+pub fn run(args: &DoctorArgs, globals: &GlobalArgs, read_backup: ReadBackup) -> ExitCode {
+    let (mut stdout, mut stderr) = (std::io::stdout(), std::io::stderr());
+    crate::run_with(&mut stdout, &mut stderr, &|out| {
+        let (login, timeout) = (globals.login.load()?, globals.request_timeout());
+        let (mut findings, cluster_id) = diagnose(&globals.brokers, &login, timeout);
+        for place in &args.backup {
+            let check = BackupCheck {
+                place,
+                cluster_id: cluster_id.as_deref(),
+                now_ms: now_ms(),
+                max_age_ms: args.backup_max_age.unsigned_abs(),
+            };
+            let newest = read_backup(place, timeout).map_err(|it| it.to_string());
+            findings.extend(check.findings(newest));
+        }
+        if args.backup.is_empty() && cluster_id.is_some() {
+            findings.push(BackupCheck::unchecked());
+        }
+        let problems = findings.iter().filter(|it| it.level == Level::Problem);
+        let problems = Some(problems.count()).filter(|it| *it > 0);
+        let failure = problems.map(|it| ClientError::No(format!("problems found: {it}")));
+        let output = Output::new(&findings, findings.iter().map(text).collect());
+        output.failing(failure).write(globals.output, out)
+    })
 }
 
 pub(crate) fn text(finding: &Finding) -> String {
@@ -59,7 +95,12 @@ pub(crate) fn text(finding: &Finding) -> String {
     text
 }
 
-fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Vec<Finding> {
+/// The findings about the cluster, and its id if a node answers.
+fn diagnose(
+    bootstrap: &[BrokerAddress],
+    login: &Login,
+    timeout: Duration,
+) -> (Vec<Finding>, Option<String>) {
     let seeds = visit_all(bootstrap, login, timeout);
     let reached = seeds
         .iter()
@@ -69,6 +110,9 @@ fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Ve
     let reached = reached.filter(|(_, it)| it.cluster_id == cluster_id);
     let is_remote = reached.clone().any(|(address, _)| !is_local(&address.host));
     let told: BTreeSet<_> = reached.clone().flat_map(|(_, it)| &it.brokers).into_btree();
+    let best = reached.max_by_key(|(_, visit)| visit.status.as_ref().map(|it| it.current.ok));
+    let status = best.and_then(|(_, visit)| visit.status.as_ref());
+    let is_silent = |id| (status.and_then(|it| it.node(id))).is_some_and(|it| it.report.is_none());
     let addresses = told.iter().map(|(_, host, port)| BrokerAddress {
         host: host.clone(),
         port: u16::try_from(*port).unwrap_or(0),
@@ -77,17 +121,20 @@ fn diagnose(bootstrap: &[BrokerAddress], login: &Login, timeout: Duration) -> Ve
         told.iter()
             .zip(visit_all(&Vec::from_iter(addresses), login, timeout))
     {
-        findings.push(of_advertised(*id, &visited, cluster_id, is_remote));
+        // A node that the cluster misses too has a finding of its own, and its address is not to blame.
+        if visited.1.is_ok() || !is_silent(*id) {
+            findings.push(of_advertised(*id, &visited, cluster_id, is_remote));
+        }
     }
-    let best = reached.max_by_key(|(_, visit)| visit.status.as_ref().map(|it| it.current.ok));
     if let Some((address, visit)) = best {
         let mut client =
             Client::for_brokers(vec![address.clone()], timeout).with_login(login.clone());
         findings.extend(of_status(visit, &mut client));
+        findings.extend(settings::examine(visit.status.as_ref(), &mut client));
         findings.extend(queues::examine(&mut client));
         findings.extend(registry::examine(address, &mut client));
     }
-    findings
+    (findings, best.map(|_| cluster_id.to_owned()))
 }
 
 fn of_seed((address, visit): &Visited, cluster_id: &str) -> Finding {
@@ -102,6 +149,11 @@ fn of_seed((address, visit): &Visited, cluster_id: &str) -> Finding {
             CHECK,
             format!("{address}: {}", why(error)),
             "Authenticate as a principal with this permission, by --command-config.",
+        ),
+        Err(error) if cluster_id.is_empty() => Finding::problem(
+            CHECK,
+            format!("{address}: {}", why(error)),
+            "Check that this is the kafka address of a node that runs. A node opens it once it has found its cluster, and until then logs whom it waits for. If most nodes have lost their disks, see `chronik cluster recover --help`.",
         ),
         Err(error) => Finding::problem(
             CHECK,

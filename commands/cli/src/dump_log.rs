@@ -1,12 +1,15 @@
 //! `dump-log`: the batches and records of segment files, without a broker.
 
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::fs;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use chronik_client::{ClientError, ClientResult, described, plain, record_fields};
 use chronik_model::batch::{BatchView, ControlKind, EndTxnMarker, RecordView, records};
-use chronik_model::calendar;
 use chronik_model::compression::{Codec, Decompressor};
+use chronik_model::{IntoBTree, calendar};
 use clap::Args;
 use serde::Serialize;
 use serde_json::json;
@@ -21,7 +24,7 @@ use crate::segment::{SegmentError, SegmentReader};
 /// Arguments of `dump-log`.
 #[derive(Debug, Clone, Args)]
 pub struct DumpLogArgs {
-    /// The .log files of Chronik or Kafka. Until a node stops cleanly, its newest records may be only in its journal.
+    /// The .log files of Chronik or Kafka, or directories with them. Until a node stops cleanly, its newest records may be only in its journal.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// Also print the records of each batch, including those of aborted transactions.
@@ -84,29 +87,85 @@ pub(crate) fn run(
         out,
         scratch: Decompressor::new(),
     };
-    let mut damaged = 0;
-    for path in &args.files {
-        if let Some(why) = printer.file(path)? {
-            printer.out.flush()?;
-            tell(&plain(&format!("{}: {why}", path.display())));
-            damaged += 1;
+    let outcome = printer.all(&args.files);
+    let journals = args.files.iter().filter_map(|it| unfinished_node(it));
+    for directory in journals.into_btree::<BTreeSet<_>>() {
+        printer.out.flush()?;
+        tell(&plain(&format!(
+            "note: the node of {} runs or did not stop cleanly, so its newest records may be only in its journal. Read them with consume, or after a clean stop",
+            directory.display()
+        )));
+    }
+    outcome
+}
+
+/// The data directory to which a path belongs, if segments may lack records of its journal.
+fn unfinished_node(path: &Path) -> Option<PathBuf> {
+    let path = path.canonicalize().ok()?;
+    let is_node = |it: &&Path| it.join("journal").is_dir() && it.join("meta.properties").is_file();
+    // A segment is at topics/PARTITION/FILE.
+    let directory = path.ancestors().take(4).find(is_node)?;
+    (!directory.join("clean-shutdown").is_file()).then(|| directory.to_owned())
+}
+
+/// The segments below a directory, in the order of their paths. Their names begin with an offset, unlike those of a server's logs.
+fn segments(directory: &Path) -> io::Result<BTreeSet<PathBuf>> {
+    let mut found = BTreeSet::new();
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if entry.file_type()?.is_dir() {
+            // Only root may read it.
+            if name != "lost+found" {
+                found.extend(segments(&entry.path())?);
+            }
+        } else if name.ends_with(".log")
+            && name.bytes().take_while(u8::is_ascii_digit).count() == 20
+        {
+            found.insert(entry.path());
         }
     }
-    match damaged {
-        0 => Ok(()),
-        _ => Err(ClientError::No(format!(
-            "found damage in {}",
-            count(damaged, "file")
-        ))),
-    }
+    Ok(found)
+}
+
+fn unreadable(path: &Path, why: impl Display) -> ClientError {
+    ClientError::Usage(plain(&format!("cannot read {}: {why}", path.display())).into_owned())
 }
 
 impl Printer<'_> {
+    fn all(&mut self, paths: &[PathBuf]) -> ClientResult<()> {
+        let mut files = Vec::new();
+        for path in paths {
+            if !path.is_dir() {
+                files.push(path.clone());
+                continue;
+            }
+            files.extend(segments(path).map_err(|why| unreadable(path, why))?);
+        }
+        if let ([], [path, ..]) = (&*files, paths) {
+            return Err(unreadable(path, "it has no segment files"));
+        }
+        let mut damaged = 0;
+        for path in &files {
+            if let Some(why) = self.file(path)? {
+                self.out.flush()?;
+                tell(&plain(&format!("{}: {why}", path.display())));
+                damaged += 1;
+            }
+        }
+        match damaged {
+            0 => Ok(()),
+            _ => Err(ClientError::No(format!(
+                "found damage in {}",
+                count(damaged, "file")
+            ))),
+        }
+    }
+
     /// Returns the first damage.
     fn file(&mut self, path: &Path) -> ClientResult<Option<String>> {
         let name = path.display().to_string();
-        let unreadable = |why| ClientError::Usage(format!("cannot read {}: {why}", plain(&name)));
-        let mut reader = SegmentReader::open(path).map_err(unreadable)?;
+        let mut reader = SegmentReader::open(path).map_err(|why| unreadable(path, why))?;
         match self.format {
             OutputFormat::Table => writeln!(self.out, "{}", plain(&name))?,
             OutputFormat::Json => writeln!(self.out, "{}", json!({ "file": name }))?,
@@ -116,7 +175,7 @@ impl Printer<'_> {
             let (position, batch) = match reader.next_batch() {
                 Ok(Some(found)) => found,
                 Ok(None) => return Ok(damage),
-                Err(SegmentError::Io(why)) => return Err(unreadable(why)),
+                Err(SegmentError::Io(why)) => return Err(unreadable(path, why)),
                 Err(why) => return Ok(damage.or_else(|| Some(why.to_string()))),
             };
             // The checksum does not cover the base offset.

@@ -62,7 +62,9 @@ pub(crate) fn run(
 fn reset(args: &GroupResetArgs, client: &mut Client) -> ClientResult<Vec<Move>> {
     let (group, topics, execute) = (&args.group, &args.topics, args.execute);
     let offsets = match (&args.to_group, &args.from_file) {
-        (Some(other), _) => groups::offsets(client, other, &[])?,
+        (Some(other), _) => Some(groups::offsets(client, other, &[])?)
+            .filter(|it| !it.is_empty())
+            .ok_or_else(|| ClientError::Usage(format!("group {other} has no offsets to copy")))?,
         (_, Some(path)) => read_offsets(path)
             .map_err(|why| ClientError::Usage(format!("{}: {why}", path.display())))?,
         _ if args.share => return groups::reset_shared(client, group, topics, args.to(), execute),

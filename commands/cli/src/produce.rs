@@ -1,15 +1,21 @@
-//! `produce`: values from arguments or lines.
+//! `produce`: records from arguments or lines.
+
+mod json;
 
 use std::io::{BufRead, BufReader, Read, Write};
 
-use bytes::Bytes;
-use chronik_client::{Client, ClientError, ClientResult, WriteOptions, Writer, Written};
+use chronik_admin::records;
+use chronik_client::{Client, ClientError, ClientResult, NewRecord, WriteOptions, Writer, Written};
+use encoding_rs::Encoding;
 use serde_json::json;
 
 use crate::args::{GlobalArgs, OutputFormat, ProduceArgs};
-use crate::output::tell;
+use crate::output::{tell, warn};
 use crate::schema::Encoder;
 use crate::text;
+use json::Record;
+
+pub use json::InputArgs;
 
 /// Runs `produce`; `input` is read when there are no values among the arguments.
 pub(crate) fn run(
@@ -19,10 +25,7 @@ pub(crate) fn run(
     globals: &GlobalArgs,
     out: &mut dyn Write,
 ) -> ClientResult<()> {
-    if args.encode.encodes_keys() && args.key.is_none() && args.key_separator.is_none() {
-        let why = "--key-schema needs keys: add --key or --key-separator";
-        return Err(ClientError::Usage(why.to_owned()));
-    }
+    check(args).map_err(|why| ClientError::Usage(why.to_owned()))?;
     let source = RecordSource::new(args, args.encode.encoders(&args.topic, client, globals)?);
     let options = WriteOptions {
         acks: args.acks,
@@ -36,6 +39,7 @@ pub(crate) fn run(
         format: globals.output,
         verbose: args.verbose,
         out: Some(out),
+        oldest_ms: None,
     };
     if is_new {
         tell(&format_args!("created topic {}", args.topic));
@@ -49,7 +53,29 @@ pub(crate) fn run(
         Ok(()) => producer.flush(),
     };
     let lines = (producer.writer.unconfirmed()).filter(|_| args.values.is_empty());
+    let oldest_ms = producer.oldest_ms.filter(|_| written.is_ok());
+    if let Some(text) = oldest_ms.and_then(|ms| records::expiry_warning(client, &args.topic, ms)) {
+        warn(&format!(
+            "{text}. To prevent that, write it with --new-timestamps"
+        ));
+    }
     written.map_err(|error| with_lines(error, lines))
+}
+
+fn check(args: &ProduceArgs) -> Result<(), &'static str> {
+    let has_keys = args.key.is_some() || args.key_separator.is_some();
+    match args.input.is_json() {
+        true if has_keys || args.tombstone || args.encode.encodes() => Err(
+            "--format json writes keys and values as they are: leave out --key, --key-separator, --tombstone and the schemas",
+        ),
+        false if args.input.needs_json() => {
+            Err("--keep-partitions and --new-timestamps need --format json")
+        }
+        false if args.encode.encodes_keys() && !has_keys => {
+            Err("--key-schema needs keys: add --key or --key-separator")
+        }
+        true | false => Ok(()),
+    }
 }
 
 /// Says where to go on after a batch has failed.
@@ -76,18 +102,24 @@ fn feed(
     input: impl Read,
     producer: &mut Producer<'_>,
 ) -> ClientResult<()> {
-    for value in &args.values {
-        let bytes = Bytes::copy_from_slice(value.as_bytes());
-        producer.add(0, &source.record(bytes, || format!("value '{value}'"))?)?;
+    for (index, value) in args.values.iter().enumerate() {
+        if index == 0 {
+            source.warn_of_mistakes(value.as_bytes());
+        }
+        let place = || format!("value '{value}'");
+        if let Some(record) = source.record(value.clone().into_bytes(), place)? {
+            producer.add(0, &record, place)?;
+        }
     }
     if !args.values.is_empty() {
         return Ok(());
     }
-    // Lines without a schema are bytes, and are written as they come.
-    let input = match source.value_encoder {
-        Some(_) => text::unmarked(input).map_err(ClientError::Input)?,
-        None => Box::new(input),
+    // Other lines are bytes, and are written as they come.
+    let input = match source.reads_text() {
+        true => text::unmarked(input).map_err(ClientError::Input)?,
+        false => Box::new(input),
     };
+    let most_bytes = MAX_LINE_BYTES * if args.input.is_json() { JSON_FACTOR } else { 1 };
     let mut input = BufReader::with_capacity(INPUT_BUFFER_BYTES, input);
     for number in 1_u64.. {
         // Whatever was read is sent before more is waited for: a person sees each line arrive, a
@@ -95,9 +127,12 @@ fn feed(
         if input.buffer().is_empty() {
             producer.flush()?;
         }
-        let Some(line) = read_line(&mut input, number)? else {
+        let Some(line) = read_line(&mut input, number, most_bytes)? else {
             break;
         };
+        if number == 1 {
+            source.warn_of_mistakes(&line);
+        }
         let is_tombstone = args.tombstone && args.key.is_some();
         if source.value_encoder.is_some() && line.trim_ascii().is_empty() && !is_tombstone {
             continue;
@@ -107,7 +142,10 @@ fn feed(
         if goes_alone {
             producer.flush()?;
         }
-        producer.add(number, &source.record(line, || format!("line {number}"))?)?;
+        let place = || format!("line {number}");
+        if let Some(record) = source.record(line, place)? {
+            producer.add(number, &record, place)?;
+        }
         if goes_alone {
             producer.flush()?;
         }
@@ -115,14 +153,12 @@ fn feed(
     Ok(())
 }
 
-/// A key and a value.
-type Record = (Option<Bytes>, Option<Bytes>);
-
-/// Splits lines into keys and values, and encodes those that have a schema.
+/// Makes records of lines, and encodes the keys and values that have a schema.
 #[derive(Debug)]
 struct RecordSource {
-    separator: Option<Bytes>,
-    key: Option<Bytes>,
+    input: InputArgs,
+    separator: Option<String>,
+    key: Option<Vec<u8>>,
     key_encoder: Option<Encoder>,
     value_encoder: Option<Encoder>,
     empty_is_null: bool,
@@ -130,53 +166,82 @@ struct RecordSource {
 
 impl RecordSource {
     fn new(args: &ProduceArgs, [key_encoder, value_encoder]: [Option<Encoder>; 2]) -> Self {
-        let bytes = |text: &String| Bytes::copy_from_slice(text.as_bytes());
         Self {
-            separator: args.key_separator.as_ref().map(bytes),
-            key: args.key.as_ref().map(bytes),
+            input: args.input,
+            separator: args.key_separator.clone(),
+            key: args.key.clone().map(String::into_bytes),
             key_encoder,
             value_encoder,
             empty_is_null: args.tombstone,
         }
     }
 
+    fn reads_text(&self) -> bool {
+        self.input.is_json() || self.value_encoder.is_some()
+    }
+
+    /// Either may be meant, so the line is written all the same.
+    fn warn_of_mistakes(&self, first_line: &[u8]) {
+        if self.input.overlooks(first_line) {
+            warn(
+                "the input is what consume -o json prints, and each whole line becomes a value. To write the records that it describes, add --format json. If you want the lines, add --format value",
+            );
+        } else if let Some((encoding, _)) = Encoding::for_bom(first_line) {
+            warn(&format!(
+                "the input begins with the byte order mark of {}, which is written with the first record. If it is text, save it as UTF-8 without the mark",
+                encoding.name()
+            ));
+        }
+    }
+
     /// `place` names the line for the person who has to mend it.
-    fn record(&self, line: Bytes, place: impl Fn() -> String) -> ClientResult<Record> {
+    fn record(&self, line: Vec<u8>, place: impl Fn() -> String) -> ClientResult<Option<Record>> {
+        if self.input.is_json() {
+            let record = self.input.record(&line);
+            return record.map_err(|why| faulty(&format!("{} is no record: {why}", place())));
+        }
         let (key, value) = self.split(line, &place)?;
-        let encoded = |encoder: &Option<Encoder>, text: Bytes, part: &str| {
-            match encoder {
-            Some(encoder) => encoder.encode(&text).map_err(|why| {
-                let place = place();
-                ClientError::Usage(format!("{part}{place} does not fit the schema: {why}; only earlier records were written"))
+        let encoded = |encoder: &Option<Encoder>, text: Vec<u8>, part: &str| match encoder {
+            Some(encoder) => (encoder.encode(&text).map(Vec::from)).map_err(|why| {
+                faulty(&format!("{part}{} does not fit the schema: {why}", place()))
             }),
             None => Ok(text),
-        }
         };
         let key = key.map(|it| encoded(&self.key_encoder, it, "the key of "));
-        let value = Some(value).filter(|it| !(self.empty_is_null && matches!(&**it, b"" | b"\r")));
+        let value = Some(value).filter(|it| !(self.empty_is_null && it.is_empty()));
         let value = value.map(|it| encoded(&self.value_encoder, it, ""));
-        Ok((key.transpose()?, value.transpose()?))
+        Ok(Some(Record {
+            key: key.transpose()?,
+            value: value.transpose()?,
+            ..Record::default()
+        }))
     }
 
     fn split(
         &self,
-        line: Bytes,
+        mut line: Vec<u8>,
         place: impl Fn() -> String,
-    ) -> ClientResult<(Option<Bytes>, Bytes)> {
+    ) -> ClientResult<(Option<Vec<u8>>, Vec<u8>)> {
         let Some(separator) = &self.separator else {
             return Ok((self.key.clone(), line));
         };
         let found = line
             .windows(separator.len())
-            .position(|window| window == separator);
+            .position(|window| window == separator.as_bytes());
         let Some(at) = found else {
-            let (place, separator) = (place(), String::from_utf8_lossy(separator));
-            return Err(ClientError::Usage(format!(
-                "{place} has no key separator '{separator}'; only earlier records were written"
+            return Err(faulty(&format!(
+                "{} has no key separator '{separator}'",
+                place()
             )));
         };
-        Ok((Some(line.slice(..at)), line.slice(at + separator.len()..)))
+        let value = line.split_off(at + separator.len());
+        line.truncate(at);
+        Ok((Some(line), value))
     }
+}
+
+fn faulty(why: &str) -> ClientError {
+    ClientError::Usage(format!("{why}; only earlier records were written"))
 }
 
 /// Writes, and says where batches went, to those who asked.
@@ -186,11 +251,33 @@ struct Producer<'a> {
     verbose: bool,
     /// `None` once nobody reads any more, which is no reason to write less.
     out: Option<&'a mut dyn Write>,
+    /// Of the records that have brought a timestamp.
+    oldest_ms: Option<i64>,
 }
 
 impl Producer<'_> {
-    fn add(&mut self, number: u64, (key, value): &Record) -> ClientResult<()> {
-        let written = (self.writer).add_numbered(number, key.as_deref(), value.as_deref())?;
+    fn add(
+        &mut self,
+        number: u64,
+        record: &Record,
+        place: impl Fn() -> String,
+    ) -> ClientResult<()> {
+        if let Some(index) = record.partition {
+            let checked = self.writer.check_partition(index);
+            checked
+                .map_err(|why| faulty(&format!("{} can not keep its partition: {why}", place())))?;
+        }
+        // -1 stands for no timestamp.
+        let timestamp_ms = record.timestamp_ms.filter(|ms| *ms >= 0);
+        self.oldest_ms = self.oldest_ms.into_iter().chain(timestamp_ms).min();
+        let record = NewRecord {
+            key: record.key.as_deref(),
+            value: record.value.as_deref(),
+            headers: &record.header_views(),
+            timestamp_ms: record.timestamp_ms,
+            partition: record.partition,
+        };
+        let written = self.writer.add_numbered(number, &record)?;
         written.map_or(Ok(()), |it| self.report(&it))
     }
 
@@ -235,10 +322,14 @@ impl Producer<'_> {
     }
 }
 
-/// The next line without its line feed; `None` at the end of the input.
-fn read_line(input: &mut impl BufRead, number: u64) -> ClientResult<Option<Bytes>> {
+/// The next line without its end, which is `\r\n` on Windows; `None` at the end of the input.
+fn read_line(
+    input: &mut impl BufRead,
+    number: u64,
+    most_bytes: u64,
+) -> ClientResult<Option<Vec<u8>>> {
     let mut line = Vec::new();
-    let mut limited = input.take(MAX_LINE_BYTES + 1);
+    let mut limited = input.take(most_bytes + 1);
     let read = limited
         .read_until(b'\n', &mut line)
         .map_err(ClientError::Input)?;
@@ -249,10 +340,11 @@ fn read_line(input: &mut impl BufRead, number: u64) -> ClientResult<Option<Bytes
         line.pop();
     } else if limited.limit() == 0 {
         return Err(ClientError::Usage(format!(
-            "line {number} is longer than {MAX_LINE_BYTES} bytes; send smaller records"
+            "line {number} is longer than {most_bytes} bytes; send smaller records"
         )));
     }
-    Ok(Some(Bytes::from(line)))
+    line.pop_if(|last| *last == b'\r');
+    Ok(Some(line))
 }
 
 /// Such a line fills a batch anyway.
@@ -260,6 +352,8 @@ const LARGE_LINE_BYTES: usize = 128 << 10;
 const INPUT_BUFFER_BYTES: usize = 1 << 20;
 /// Protects this process; the broker's limit is usually far lower.
 const MAX_LINE_BYTES: u64 = 64 << 20;
+/// JSON has `\u0000` for one byte.
+const JSON_FACTOR: u64 = 6;
 
 #[cfg(test)]
 #[path = "produce_tests.rs"]

@@ -1,6 +1,5 @@
 use std::io::Cursor;
 
-use bytes::Bytes;
 use chronik_client::ClientError;
 use clap::Parser;
 
@@ -21,14 +20,14 @@ fn source(line: &str) -> RecordSource {
 #[test]
 fn lines_become_keys_and_values() {
     let check = |options: &str, line: &'static str, key: Option<&str>, value: &str| {
-        let record = source(options).record(Bytes::from_static(line.as_bytes()), String::new);
-        let record = record.unwrap();
+        let record = source(options).record(line.into(), String::new);
+        let record = record.unwrap().unwrap();
         assert_eq!(
-            record.0.as_deref(),
+            record.key.as_deref(),
             key.map(str::as_bytes),
             "{options} {line}"
         );
-        assert_eq!(record.1.unwrap(), value.as_bytes(), "{options} {line}");
+        assert_eq!(record.value.unwrap(), value.as_bytes(), "{options} {line}");
     };
     check("", "a:b", None, "a:b");
     check("-K :", "a:b:c", Some("a"), "b:c");
@@ -39,7 +38,7 @@ fn lines_become_keys_and_values() {
 
 #[test]
 fn a_line_without_the_separator_is_named() {
-    let error = source("-K :").record(Bytes::from_static(b"ab"), || "line 7".to_owned());
+    let error = source("-K :").record("ab".into(), || "line 7".to_owned());
     assert!(
         matches!(error, Err(ClientError::Usage(text)) if text.starts_with("line 7 has no key"))
     );
@@ -47,10 +46,10 @@ fn a_line_without_the_separator_is_named() {
 
 #[test]
 fn lines_end_at_line_feeds_and_at_the_end() {
-    let mut input = Cursor::new(b"a\n\nb\r\nlast".as_slice());
+    let mut input = Cursor::new(b"a\n\nb\r\nc\rd\r\r\nlast".as_slice());
     let mut lines = Vec::new();
-    while let Some(line) = read_line(&mut input, 1).unwrap() {
+    while let Some(line) = read_line(&mut input, 1, 100).unwrap() {
         lines.push(line);
     }
-    assert_eq!(lines, ["a", "", "b\r", "last"].map(Bytes::from));
+    assert_eq!(lines, ["a", "", "b", "c\rd\r", "last"].map(str::as_bytes));
 }

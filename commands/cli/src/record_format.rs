@@ -2,10 +2,10 @@
 
 use std::io::{self, Write};
 
-use chronik_client::{plain, plain_json, record_json};
+use chronik_client::{plain, plain_json};
 use chronik_model::batch::RecordView;
 use chronik_model::{PartitionIndex, TopicName, calendar};
-use chronik_registry_client::{Decoded, Part};
+use chronik_registry_client::{Decoded, Part, record_line};
 
 use crate::args::RecordFormat;
 
@@ -46,20 +46,7 @@ pub(crate) fn write_record(
             out.write_all(value.unwrap_or_default())?;
             out.write_all(b"\n")
         }
-        RecordFormat::Json => {
-            // The decoded text is put in as it is: a `Value` would round its numbers and sort its fields.
-            let object = record_json(topic, partition, record, usize::MAX).to_string();
-            out.write_all(object.strip_suffix('}').unwrap_or(&object).as_bytes())?;
-            for (part, Decoded { schema, json, .. }) in decoded {
-                let part = part.name();
-                write!(out, r#","{part}_schema":{schema}"#)?;
-                match json {
-                    Ok(json) => write!(out, r#","{part}_decoded":{json}"#),
-                    Err(why) => write!(out, r#","{part}_error":{}"#, serde_json::json!(why)),
-                }?;
-            }
-            out.write_all(b"}\n")
-        }
+        RecordFormat::Json => writeln!(out, "{}", record_line(topic, partition, record, decoded)),
     }
 }
 

@@ -9,8 +9,8 @@ use crate::args::{ClientCommand, GlobalArgs};
 use crate::output::Output;
 use crate::terminal::Prompt;
 use crate::{
-    acl, apply, cluster, config, consume, doctor, dump_log, group, produce, quota, schema, search,
-    token, topic, transaction, user,
+    acl, apply, cluster, config, consume, dump_log, group, produce, quota, schema, search, token,
+    topic, transaction, user,
 };
 
 /// Runs a command against the cluster of `globals`: results go to `stdout`, one line about a
@@ -69,7 +69,6 @@ fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -
         ClientCommand::Apply(args) => apply::run(args, client),
         ClientCommand::Export(args) => apply::export(args, client),
         ClientCommand::Cluster(command) => cluster::run(command, client, globals),
-        ClientCommand::Doctor => Ok(doctor::run(globals, client.login())),
         ClientCommand::DumpLog(args) => dump_log::run(args, format, out).map(streamed),
         ClientCommand::Group(command) => group::run(command, client, Prompt::new(format, out)),
         ClientCommand::Produce(args) => {

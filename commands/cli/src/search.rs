@@ -4,12 +4,11 @@ use std::io::{self, Write};
 use std::ops::{Range, RangeInclusive};
 use std::time::{Duration, Instant};
 
-use chronik_client::{Client, ClientError, ClientResult, now_ms, plain};
+use chronik_client::{Client, ClientError, ClientResult, now_ms, parse_when, plain};
 use chronik_model::{Offset, calendar};
 use chronik_registry_client::{Decode, Registry};
 use chronik_search::{
-    Covered, Cursor, Hints, Operator, Order, Query, QueryError, Step, Syntax, Topic, Walk,
-    parse_time, select,
+    Covered, Cursor, Hints, Operator, Order, Query, QueryError, Step, Syntax, Topic, Walk, select,
 };
 use chronik_search_client::{ClusterLogs, Route};
 use clap::Args;
@@ -35,10 +34,10 @@ pub struct SearchArgs {
     #[arg(required_unless_present = "next")]
     pub query: Vec<String>,
     /// Only records from this time on: 2h, 7d, 2026-03-01, 2026-03-01T12:30+02:00.
-    #[arg(long, value_name = "TIME", value_parser = parse_when)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_when)]
     pub since: Option<RangeInclusive<i64>>,
     /// Only records up to this time.
-    #[arg(long, value_name = "TIME", value_parser = parse_when)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_when)]
     pub until: Option<RangeInclusive<i64>>,
     /// Begin with the oldest record.
     #[arg(long)]
@@ -258,13 +257,6 @@ fn verdict(walk: &Walk, has_count: bool, is_strict: bool) -> ClientResult<()> {
 /// Standard output is for the records alone. Nobody may be reading this.
 fn tell(text: &str) {
     drop(writeln!(io::stderr(), "{text}"));
-}
-
-/// A time, or how long ago.
-pub fn parse_when(text: &str) -> Result<RangeInclusive<i64>, String> {
-    let ago = parse_time(&format!("now-{text}"), now_ms());
-    ago.or_else(|_| parse_time(text, now_ms()))
-        .map_err(|error| error.0)
 }
 
 fn usage(error: QueryError) -> ClientError {

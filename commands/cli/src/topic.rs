@@ -14,7 +14,7 @@ use serde_json::json;
 
 use crate::args::{DeleteRecordsArgs, TopicAlterArgs, TopicCommand, TopicDeleteArgs};
 use crate::cluster::set_replication_factor;
-use crate::output::{Output, of_outcomes, unless_dry};
+use crate::output::{Output, of_outcomes, unless_dry, warn};
 use crate::table::Table;
 use crate::terminal::Prompt;
 
@@ -27,6 +27,14 @@ pub(crate) fn run(
     match command {
         TopicCommand::Create(args) => {
             let outcomes = topics::create(client, &args.topics, &args.new)?;
+            // The topics of one command have the same settings, so one speaks for all.
+            let is_created = |name: &&TopicName| {
+                (outcomes.iter()).any(|(it, outcome)| it == name.as_str() && outcome.is_ok())
+            };
+            if let Some(name) = args.topics.iter().find(is_created) {
+                let warnings = args.new.warnings(client, name);
+                warnings.iter().for_each(|it| warn(it));
+            }
             let excuse = (ErrorCode::TopicAlreadyExists, "exists already");
             of_outcomes(
                 "topic",
@@ -59,7 +67,12 @@ fn delete(args: &TopicDeleteArgs, client: &mut Client) -> ClientResult<Output> {
 
 fn alter(args: &TopicAlterArgs, client: &mut Client) -> ClientResult<Output> {
     if let Some(factor) = args.replicas {
-        return set_replication_factor(client, &args.topics, factor.into(), args.manner);
+        let output = set_replication_factor(client, &args.topics, factor.into(), args.manner)?;
+        for name in &args.topics {
+            let warnings = configs::warnings_of_replicas(client, name, factor.into());
+            warnings.iter().for_each(|it| warn(it));
+        }
+        return Ok(output);
     }
     let count = args.partitions.expect("one of the two is required");
     if !args.internal {

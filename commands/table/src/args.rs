@@ -4,8 +4,8 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_cli::{Confirmation, RegistryArgs, parse_when};
-use chronik_client::{parse_duration, parse_topic};
+use chronik_cli::{Confirmation, RegistryArgs};
+use chronik_client::{parse_duration, parse_topic, parse_when};
 use chronik_model::TopicName;
 use chronik_model::config::TableFormat;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -55,7 +55,7 @@ pub struct ContinueArgs {
     #[arg(long, value_enum)]
     pub from: Resume,
     /// If a copy of the topic lacks records of the table: a time after its last copied record, and before its first new one.
-    #[arg(long, value_name = "TIME", value_parser = parse_when)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_when)]
     pub diverged_at: Option<RangeInclusive<i64>>,
     #[command(flatten)]
     pub confirmation: Confirmation,
@@ -89,7 +89,7 @@ pub struct RunArgs {
     #[arg(long)]
     pub upsert: bool,
     /// The time between two commits.
-    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_duration)]
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = parse_duration)]
     pub lag: Duration,
     /// End when the table has all that the topic has now, or when the writer is in trouble for --timeout.
     #[arg(long)]
@@ -114,10 +114,10 @@ pub struct TableArgs {
 #[derive(Debug, Clone, Args)]
 pub struct Selection {
     /// Only records from this time on: 2h, 7d, 2026-03-01, 2026-03-01T12:30+02:00.
-    #[arg(long, value_name = "TIME", value_parser = parse_when)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_when)]
     pub since: Option<RangeInclusive<i64>>,
     /// Only records up to this time.
-    #[arg(long, value_name = "TIME", value_parser = parse_when)]
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_when)]
     pub until: Option<RangeInclusive<i64>>,
     /// Only records that this query of `search` finds, such as status:failed.
     #[arg(long = "where", value_name = "SEARCH")]

@@ -16,6 +16,7 @@ mod quorum;
 mod registry;
 mod remote;
 mod requests;
+mod risks;
 pub mod setbacks;
 mod settings;
 mod shard;
@@ -50,6 +51,7 @@ pub use requests::{
     Reach, ReplyPiece, ReplyPieces, RestoredBatches, RetentionPreview, SessionChange, ShardId,
     ShardReply, ShardRequest, Ticket, VolumeBytes,
 };
+pub use risks::Exposure;
 pub use settings::log_config;
 pub use shard::ShardInput;
 pub use shard_calls::{CallKind, Claim, JOINING_VERSION, SentMarker, ShardCall};

@@ -1,6 +1,11 @@
 //! Times as people write them, and as milliseconds since 1970.
 
-const MS_PER_DAY: i64 = 86_400_000;
+use std::ops::RangeInclusive;
+
+const MS_PER_SECOND: i64 = 1_000;
+const MS_PER_MINUTE: i64 = 60 * MS_PER_SECOND;
+const MS_PER_HOUR: i64 = 60 * MS_PER_MINUTE;
+const MS_PER_DAY: i64 = 24 * MS_PER_HOUR;
 const DAYS_PER_CYCLE: i64 = 146_097;
 const DAYS_TO_EPOCH: i64 = 719_468;
 
@@ -57,6 +62,73 @@ pub fn parse(text: &str) -> Option<i64> {
     }
     let minutes = (days_since_1970(year, month, day) * 24 + hour) * 60 + minute;
     Some(((minutes - zone_minutes(zone)?) * 60 + second) * 1000 + ms)
+}
+
+/// The milliseconds since 1970 that a time stands for: `2026-12-24T10:01+02:00` with more or fewer parts, `now-2h`,
+/// `now-1d/d` for all of yesterday, or the milliseconds themselves. Without a zone it is UTC.
+#[must_use]
+pub fn span(text: &str, now_ms: i64) -> Option<RangeInclusive<i64>> {
+    match (text.parse(), text.strip_prefix("now")) {
+        (Ok(ms), _) => Some(ms..=ms),
+        (_, Some(steps)) => from_now(steps, now_ms),
+        (_, None) => date(text),
+    }
+}
+
+/// A date of ISO 8601, with or without a time of day.
+#[must_use]
+pub fn date(text: &str) -> Option<RangeInclusive<i64>> {
+    let (day, time) = text.split_once(['T', ' ']).unwrap_or((text, ""));
+    if day.len() != "2026-12-24".len() {
+        return None;
+    }
+    let (time, zone) = time.split_at(time.find(['Z', '+', '-']).unwrap_or(time.len()));
+    let (whole, length_ms) = match (time.split_once('.'), time.len()) {
+        (Some((seconds, fraction)), _) if fraction.bytes().all(|it| it.is_ascii_digit()) => {
+            (format!("{seconds}.{fraction:0<3.3}"), 1)
+        }
+        (None, 0) => ("00:00:00".to_owned(), MS_PER_DAY),
+        (None, 2) => (format!("{time}:00:00"), MS_PER_HOUR),
+        (None, 5) => (format!("{time}:00"), MS_PER_MINUTE),
+        _ => (time.to_owned(), MS_PER_SECOND),
+    };
+    let first = parse(&format!("{day}T{whole}{zone}"))?;
+    Some(first..=first + length_ms - 1)
+}
+
+/// Steps like `-1d+2h`, and perhaps a unit to round to.
+fn from_now(text: &str, now_ms: i64) -> Option<RangeInclusive<i64>> {
+    let (steps, rounding_ms) = match text.split_once('/') {
+        // Weeks of 1970 begin on Thursday.
+        Some((_, "w")) => return None,
+        Some((steps, unit)) => (steps, unit_ms(unit)?),
+        None => (text, 1),
+    };
+    let mut ms = now_ms;
+    for step in steps.split_inclusive(char::is_alphabetic) {
+        let (count, unit) = step.split_at_checked(step.len() - 1)?;
+        let count: i64 = count
+            .parse()
+            .ok()
+            .filter(|_| step.starts_with(['+', '-']))?;
+        ms = ms.checked_add(count.checked_mul(unit_ms(unit)?)?)?;
+    }
+    let first = ms.checked_sub(ms.rem_euclid(rounding_ms))?;
+    Some(first..=first.checked_add(rounding_ms - 1)?)
+}
+
+/// The length of one of the units `ms`, `s`, `m`, `h`, `d` and `w`.
+#[must_use]
+pub fn unit_ms(unit: &str) -> Option<i64> {
+    match unit {
+        "ms" => Some(1),
+        "s" => Some(MS_PER_SECOND),
+        "m" => Some(MS_PER_MINUTE),
+        "h" | "H" => Some(MS_PER_HOUR),
+        "d" => Some(MS_PER_DAY),
+        "w" => Some(7 * MS_PER_DAY),
+        _ => None,
+    }
 }
 
 fn zone_minutes(zone: &str) -> Option<i64> {

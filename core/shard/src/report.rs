@@ -19,6 +19,8 @@ impl Shard {
         }
         report.disk_full |= self.replicas.store.is_short_of_space();
         report.disk_hangs |= self.replicas.store.is_hanging();
+        report.uncleanable_logs += self.replicas.store.compaction_stats().uncleanable;
+        report.discarded_records += self.shares.counters().discarded;
         report.resigned += self.heirs().len() as u64;
         let room = MOST_HANGING.saturating_sub(report.hanging.len());
         (report.hanging).extend(self.replicas.hanging_transactions(now).take(room));

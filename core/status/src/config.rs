@@ -5,6 +5,7 @@
 //! would race with other changes.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +25,39 @@ pub enum Question {
     History,
     /// What these overrides would do. `None` removes one.
     DryRun(BTreeMap<String, Option<String>>),
+    /// Which promises the settings take away: all of them now, or those of a change. The request need not name a resource.
+    Risks(Option<Draft>),
+}
+
+/// A change of settings, which need not have been made.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Draft {
+    /// What is changed.
+    pub resource: Resource,
+    /// New overrides. `None` removes one.
+    pub values: BTreeMap<String, Option<String>>,
+    /// The replicas that a topic gets; `None` for those that it has, or for the default.
+    pub replicas: Option<usize>,
+    /// Whether the change creates the topic.
+    pub is_new: bool,
+}
+
+/// A setting that does not do what people rely on.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Caution {
+    /// What is set, and what follows from it.
+    pub message: String,
+    /// What to change; empty if the message says that.
+    pub advice: String,
+}
+
+impl fmt::Display for Caution {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.advice.as_str() {
+            "" => f.write_str(&self.message),
+            advice => write!(f, "{}. {advice}", self.message),
+        }
+    }
 }
 
 /// The answer to the [`Question`] of the same name.
@@ -36,6 +70,13 @@ pub enum Answer {
     History(Vec<Change>),
     /// What one broker says.
     DryRun(DryRun),
+    /// Brokers can have other defaults, so this says whose view it is.
+    Risks {
+        /// The broker that answers.
+        broker: i32,
+        /// What it finds.
+        cautions: Vec<Caution>,
+    },
 }
 
 /// What one request did to one key.

@@ -7,7 +7,8 @@ use serde::Serialize;
 
 use chronik_model::IntoBTree;
 
-use crate::report::Vitals;
+use crate::mirrors::MirrorStatus;
+use crate::report::{ShardsReport, Vitals};
 use crate::status::{Blocker, ClusterStatus, Node, Partitions, Reason, list};
 
 const SLOW_SYNC_P50_US: u64 = 10_000;
@@ -87,13 +88,22 @@ impl Finding {
             ..Self::warning(check, message, advice)
         }
     }
+
+    /// A problem as a warning, unless the condition holds.
+    pub(crate) const fn softened_unless(mut self, condition: bool) -> Self {
+        if !condition {
+            self.level = Level::Warning;
+        }
+        self
+    }
 }
 
-/// The findings about peers, versions, quorum, replicas, transactions, disks, memory, tiered storage, clocks and open files.
+/// All that the status tells. `tests/stops.rs` lists each state in which something stops, with its finding.
 #[must_use]
 pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings: Vec<Finding> = status.healed.blocked_by.iter().map(of_blocker).collect();
     findings.extend(peers(status));
+    findings.extend(crate::rights::findings(status));
     if let Some(leader) = status.quorum.leader.filter(|_| status.current.ok) {
         let quorum = &status.quorum;
         let (voters, term) = (quorum.voters.len(), quorum.term);
@@ -109,15 +119,15 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(replicas(status));
     findings.extend(transactions(status));
     for node in &status.nodes {
-        findings.extend(
-            node.report
-                .iter()
-                .flat_map(|it| machine(node.id, it.vitals)),
-        );
+        if let Some(report) = &node.report {
+            findings.extend(machine(node.id, report.vitals));
+            findings.extend(given_up(node.id, &report.shards));
+        }
     }
     findings.extend(crate::memory::findings(status));
     findings.extend(crate::versions::finding(status));
     findings.extend(crate::remote::findings(status));
+    findings.extend(status.mirrors.iter().flat_map(MirrorStatus::findings));
     findings.extend(crate::tables::findings(status));
     findings.extend(clocks(status));
     let order = [
@@ -129,11 +139,14 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         "transactions",
         "sync",
         "disk",
+        "compaction",
         "memory",
         "remote",
+        "mirrors",
         "tables",
         "clocks",
         "files",
+        "queues",
     ];
     findings.sort_by_key(|finding| order.iter().position(|check| *check == finding.check));
     findings
@@ -141,7 +154,11 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
 
 fn of_blocker(blocker: &Blocker) -> Finding {
     let (check, advice) = match blocker.reason {
-        Reason::NoController | Reason::Quorum => (
+        Reason::NoController => (
+            "quorum",
+            "Start the missing voters. If they run, read their logs. If most voters have lost their disks for good, do not start them empty: stop all nodes, and run `chronik cluster recover` on the one that ran last.",
+        ),
+        Reason::Quorum => (
             "quorum",
             "Start the missing voters. If all run, check their disks and their raft addresses.",
         ),
@@ -186,7 +203,7 @@ fn of_blocker(blocker: &Blocker) -> Finding {
         ),
         Reason::NoLeader => (
             "replicas",
-            "Start the nodes that `cluster status` lists for recovery.",
+            "Start the nodes that `cluster status` lists for recovery. If their disks are lost, `chronik cluster elect --accept-data-loss` lets a replica lead that may lack records.",
         ),
         Reason::NoSpare => (
             "replicas",
@@ -273,6 +290,26 @@ fn transactions(status: &ClusterStatus) -> Option<Finding> {
         ),
         "Confirm it with `transaction find-hanging`. `cluster status` prints the command that aborts it.",
     ))
+}
+
+/// Work that a node has given up while it goes on serving.
+fn given_up(id: Node, shards: &ShardsReport) -> impl Iterator<Item = Finding> {
+    let (logs, records) = (shards.uncleanable_logs, shards.discarded_records);
+    let compaction = (logs > 0).then(|| {
+        Finding::warning(
+            "compaction",
+            format!("node {id} has stopped compacting {logs} partitions that it can not read, so they grow"),
+            "Look for `is not compacted` in its log, which names the files. Check the disk, and restart the node.",
+        )
+    });
+    let queues = (records > 0).then(|| {
+        Finding::warning(
+            "queues",
+            format!("node {id}: since its start, share groups have dropped {records} records at share.delivery.count.limit"),
+            "Set errors.deadletterqueue.topic.name on the groups to keep such records. `chronik group reset-offsets` delivers old ones again.",
+        )
+    });
+    compaction.into_iter().chain(queues)
 }
 
 fn machine(id: Node, vitals: Vitals) -> impl Iterator<Item = Finding> {

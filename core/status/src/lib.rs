@@ -8,6 +8,7 @@
 //! no record depends on them.
 
 mod aside;
+mod backups;
 pub mod config;
 mod doctor;
 mod evidence;
@@ -19,6 +20,7 @@ mod memory;
 mod mirrors;
 mod remote;
 mod report;
+mod rights;
 mod status;
 mod survey;
 mod tables;
@@ -31,6 +33,7 @@ mod work;
 mod tests;
 
 pub use aside::SetAside;
+pub use backups::{BackupCheck, NewestSnapshot};
 pub use doctor::{Finding, Level, examine};
 pub use freeze::{LOOK_INTERVAL, Stillness};
 pub use hanging::{Hanging, HangingTransaction, MOST_HANGING};
@@ -42,6 +45,7 @@ pub use remote::{
     findings as examine_remote,
 };
 pub use report::{Backlog, Frozen, Pace, RaftReport, Report, ShardsReport, Vitals};
+pub use rights::{MOST_CALLERS, RightsReport, findings as examine_rights};
 pub use status::{
     Blocker, ClusterStatus, Election, Node, NodeState, NodeStatus, Partitions, Question,
     QuorumMember, QuorumStatus, Reason, Verdict, Work, span,

@@ -71,6 +71,9 @@ pub struct Report {
     /// The tables that it writes; at most [`crate::MOST_TABLES`]. No topic has one below level 2.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<crate::TableStatus>,
+    /// Who may call its quorum listener; `None` without an authorizer or a cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rights: Option<crate::RightsReport>,
 }
 
 /// Raft, as one node sees it.
@@ -131,6 +134,12 @@ pub struct ShardsReport {
     pub resigned: u64,
     /// Logs that can not be read or written.
     pub failed_logs: u64,
+    /// Logs that compaction has given up until the next start, because it can not read them.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub uncleanable_logs: u64,
+    /// Records that share groups without dead letters have given up at their delivery limit, since the start.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub discarded_records: u64,
     /// By follower: partitions led here in whose ISR it is, although it has stopped keeping up.
     pub stalled: BTreeMap<Node, Backlog>,
     /// By follower: partitions led here whose ISR misses it.

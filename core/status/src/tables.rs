@@ -11,6 +11,8 @@ pub const MOST_TABLES: usize = 200;
 pub const MOST_TABLE_OFFSETS: usize = 64;
 /// A gap is mentioned for a day.
 const RECENT_MS: i64 = 86_400_000;
+/// A writer that is this far beyond twice its `chronik.table.lag.ms` does not keep up.
+const BEHIND_MS: u64 = 300_000;
 
 /// One table, as its writer has last seen it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +34,8 @@ pub struct TableStatus {
     pub complete_at_ms: i64,
     /// How long the topic keeps what the table needs; `None` for no limit.
     pub retention_ms: Option<i64>,
+    /// Its `chronik.table.lag.ms`; `None` from an older node.
+    pub wanted_lag_ms: Option<u64>,
     /// Without deleted ones.
     pub rows: u64,
     /// Data files and delete files.
@@ -95,6 +99,15 @@ impl TableStatus {
                 CHECK,
                 format!("{table} is {} behind, more than half of the topic's retention", span(lag_ms)),
                 "Raise retention.ms, or delete.retention.ms of a compacted topic: retention does not wait for a table.",
+            ));
+        } else if self.trouble.is_none()
+            && self.lag_offsets > 0
+            && (self.wanted_lag_ms).is_some_and(|it| lag_ms.saturating_sub(BEHIND_MS) / 2 > it)
+        {
+            findings.push(Finding::warning(
+                CHECK,
+                format!("{table} is {} behind, by {} offsets", span(lag_ms), self.lag_offsets),
+                "A new table catches up: watch it with `chronik table status`. Otherwise check the store's speed, and the CPU of the node that leads partition 0.",
             ));
         }
         if self

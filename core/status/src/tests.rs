@@ -1,5 +1,6 @@
 //! A sound cluster, one thing changed, and the verdicts.
 
+mod stops;
 mod turn;
 
 use std::collections::BTreeMap;

@@ -12,4 +12,6 @@ pub(crate) mod records;
 pub(crate) mod settings;
 pub(crate) mod subjects;
 pub(crate) mod topics;
+pub(crate) mod transactions;
 pub(crate) mod users;
+pub(crate) mod whole;

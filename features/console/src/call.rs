@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use chronik_admin::Outcomes;
 use chronik_client::shape::Field;
-use chronik_client::shape::Shape::{Integer, Text};
+use chronik_client::shape::Shape::{Integer, List, Text};
 use chronik_client::{Client, ClientError, IfMissing, KeyValue, Topic, parse_topic};
 use chronik_http::{Need, Problem, Visit};
 use chronik_model::{ErrorCode, TopicName};
@@ -27,6 +27,18 @@ pub(crate) const PAGE: &[Field] = fields! {
 pub(crate) const COMMAND: &[Field] = fields! {
     has "command": Text, "The command line that does the same.";
 };
+
+pub(crate) const WARNINGS: &[Field] = fields! {
+    may "warnings": List(&Text), "The promises that the settings take away, each with what to change.";
+};
+
+/// The field of [`WARNINGS`], if there are any.
+pub(crate) fn warned(warnings: &[String]) -> Value {
+    match warnings {
+        [] => Value::Null,
+        _ => json!({ "warnings": warnings }),
+    }
+}
 
 /// What the handler of one request works with.
 pub(crate) struct Call<'a> {
@@ -137,7 +149,12 @@ impl Input {
 impl Call<'_> {
     /// The topic of the path, if the caller may describe it.
     pub(crate) fn topic(&mut self) -> Result<Topic, Problem> {
-        let name = parse_topic(self.input.text("topic")).map_err(|why| Problem::new(400, why))?;
+        self.topic_under("topic")
+    }
+
+    /// The same for the topic in this field.
+    pub(crate) fn topic_under(&mut self, field: &str) -> Result<Topic, Problem> {
+        let name = parse_topic(self.input.text(field)).map_err(|why| Problem::new(400, why))?;
         match self.client.topic(&name, IfMissing::Fail) {
             Err(error @ ClientError::Refused { .. }) if error.code().is_none() => Err(gone(&name)),
             found => Ok(found?),

@@ -6,7 +6,8 @@ use chronik_http::{Need, Problem};
 use serde_json::Value;
 
 use crate::api::{
-    acls, clients, cluster, groups, quotas, records, settings, subjects, topics, users,
+    acls, clients, cluster, groups, quotas, records, settings, subjects, topics, transactions,
+    users, whole,
 };
 use crate::call::Call;
 
@@ -19,12 +20,15 @@ pub(crate) const ROUTES: &[Route] = &[
     topics::DESCRIBE,
     topics::DELETE,
     topics::PARTITIONS,
+    topics::ADD_PARTITIONS,
     groups::OF_TOPIC,
     settings::GET,
     settings::CHANGE,
     records::WRITE,
     records::SEARCH,
     records::TAIL,
+    whole::GET,
+    whole::RESEND,
     subjects::LIST,
     subjects::SET_DEFAULT,
     subjects::DESCRIBE,
@@ -39,8 +43,10 @@ pub(crate) const ROUTES: &[Route] = &[
     groups::DESCRIBE,
     groups::DELETE,
     groups::RESET,
+    transactions::LIST,
     clients::LIST,
     clients::DESCRIBE,
+    settings::OF_NODE,
     settings::HISTORY,
     settings::REVERT,
     users::LIST,

@@ -16,6 +16,7 @@ use chronik_runtime::spawn;
 use chronik_settings::ServerConfig;
 
 use crate::activity::Activity;
+use crate::api::whole;
 use crate::dispatch::{self, Admitted};
 use crate::message;
 
@@ -53,6 +54,7 @@ impl Service for Console {
         let admitted = Admitted::new(request)?;
         let lane = Arc::clone(match admitted.route.need {
             Need::Read => &self.reading,
+            Need::Change if admitted.route.id == whole::RESEND.id => &self.reading,
             Need::Look | Need::Change => &self.others,
         });
         let work = lane.work(admitted.route.takes_body(), move |body, visit| {
@@ -114,6 +116,11 @@ impl Console {
             port: BrokerAddress::DEFAULT_PORT,
         };
         Ok(Client::for_brokers(vec![own], timeout).with_login(login))
+    }
+
+    /// Whether a node is a member, and the controller takes it for running.
+    pub(crate) fn is_live(&self, node: NodeId) -> bool {
+        (self.node.view()).is_some_and(|it| it.image.live_epoch(node).is_some())
     }
 
     /// The mirror that fills a topic; `None` for one that takes records.

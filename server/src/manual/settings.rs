@@ -105,7 +105,7 @@ fn values(key: &ConfigKey) -> String {
 /// The sections about brokers, each with how the names of its keys begin.
 #[rustfmt::skip] // A table has one line for each row.
 const SUBJECTS: [(&str, &str); 19] = [
-    ("Node and cluster", "broker. chronik.cores chronik.removed. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
+    ("Node and cluster", "broker. chronik.cores chronik.removed. chronik.standalone. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
     ("Listeners and connections", "advertised. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.disk. chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
     ("New topics and records", "auto.create. compression. default. delete. log.message. message. num."),
@@ -184,6 +184,6 @@ Set these with `--group NAME`, for a group with `group.protocol=consumer`. A gro
 const IDLE: &str = "
 ## Keys without effect
 
-Chronik accepts these keys of Kafka, so that your files and tools keep working. They change nothing. The same holds for `zookeeper.*` and for the keys that only Kafka 3 had.
-The log names those that a broker was started with.
+Chronik accepts these keys of Kafka, so that your files and tools keep working. They change nothing. The same holds for [`zookeeper.*`](../start/from-kafka.md#a-file-for-zookeeper) and for the keys that only earlier versions of Kafka had.
+The log names those that a broker was started with. Most tune threads, buffers and timers that Chronik does not have. If a key asks for something that you would miss, such as a policy or a metrics reporter, a warning says what to use instead.
 ";

@@ -41,7 +41,7 @@ use chronik_storage::journal::JournalStart;
 use crate::connection_limits::{Accepted, OpenConnections};
 use crate::inbox::Inbox;
 use crate::journal::JournalHandle;
-use crate::links::LinkThreads;
+use crate::links::{Callers, LinkThreads};
 use crate::logins::LoginHandle;
 use crate::remote::RemoteHandle;
 use crate::seat::Services;
@@ -100,6 +100,8 @@ pub(crate) struct Hub {
     pub(crate) memory_waits: Mutex<[Stillness; 3]>,
     /// What clients keep in memory, as of the last count. No other lock is taken under it.
     pub(crate) state: Mutex<StateUsage>,
+    /// Set on a node of a cluster that has an authorizer.
+    pub(crate) callers: OnceLock<Callers>,
     pub(crate) connections: Arc<OpenConnections>,
     /// The metrics that clients have pushed.
     pub(crate) clients: Arc<crate::clients::Clients>,
@@ -184,6 +186,7 @@ impl Hub {
             sessions: Arc::new(sessions),
             memory_waits: Mutex::default(),
             state: Mutex::default(),
+            callers: OnceLock::new(),
             connections: Arc::default(),
             clients: Arc::default(),
             cluster: ClusterCounters::default(),
@@ -347,9 +350,15 @@ impl Hub {
         self.tls.on_view(view);
         let older = lock(&self.view).replace(Arc::clone(view));
         assert!(
-            older.is_none_or(|it| it.image.offset() <= view.image.offset()),
+            (older.as_ref()).is_none_or(|it| it.image.offset() <= view.image.offset()),
             "the metadata goes back"
         );
+        // While a node catches up, its views have settings that are long gone.
+        if view.is_current {
+            for caution in view.cautions_since(older.as_deref().filter(|it| it.is_current)) {
+                log!(WARN, "{caution}");
+            }
+        }
         // After the view: a loop that sees the new count must find the new view.
         self.views.fetch_add(1, Ordering::Release);
         self.services.all().for_each(Service::on_view);

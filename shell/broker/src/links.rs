@@ -37,7 +37,7 @@ use connection::{Attempt, Connection, Progress, Read};
 pub(crate) use handle::{LinkThreads, LinksHandle, LinksMessage};
 use login::{LinkLogins, NodeLogin};
 use names::Names;
-pub(crate) use rights::NodeRights;
+pub(crate) use rights::{Callers, NodeRights};
 use troubles::Troubles;
 
 /// The connections of one thread to other nodes, with the machine that they belong to.
@@ -471,7 +471,7 @@ impl Links {
             match read {
                 Read::More => {}
                 Read::Drained => return,
-                Read::Ended(reason) => return self.lost(id, &reason),
+                Read::Ended(reason) => return self.ended(id, &reason),
                 Read::Garbage(reason) => return self.refuse(id, &reason),
             }
         }
@@ -515,6 +515,17 @@ impl Links {
             self.warn_of_caller(id, reason);
         }
         self.lost(id, reason);
+    }
+
+    /// The other end has closed a connection.
+    fn ended(&mut self, id: LinkId, reason: &str) {
+        let is_to_quorum = matches!(id, LinkId::Opened(_)) && !self.listeners.is_empty();
+        let is_unanswered = (self.connections.get(&id))
+            .is_some_and(|it| it.last_read == it.since && it.handshake_deadline().is_none());
+        let callers = self.hub.callers.get();
+        let callers = callers.filter(|_| is_to_quorum && is_unanswered);
+        let explained = callers.map(|it| it.explain_silence(reason));
+        self.lost(id, explained.as_deref().unwrap_or(reason));
     }
 
     /// A connection is gone, or did not come about.

@@ -78,6 +78,7 @@ impl Reporter {
             state,
             mirrors: hub.services.all().flat_map(|it| it.mirrors()).collect(),
             tables: hub.services.all().flat_map(|it| it.tables()).collect(),
+            rights: hub.callers.get().map(|it| it.report(now.mono)),
             // The survey adds the rest.
             ..Report::default()
         }

@@ -163,7 +163,8 @@ impl TlsStore {
         &self.loaded().ports
     }
 
-    fn loaded(&self) -> &Loaded {
+    /// What [`Self::set`] has taken.
+    pub fn loaded(&self) -> &Loaded {
         self.loaded
             .get()
             .expect("stores are loaded before threads start")

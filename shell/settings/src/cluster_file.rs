@@ -3,6 +3,7 @@
 //! Each of its keys stands for a Kafka key, so that everything after this file knows one set of
 //! names. `[config]` takes Kafka's own names.
 
+use chronik_runtime::waiting::is_this_machine;
 use serde::Deserialize;
 use toml::{Table, Value};
 
@@ -18,6 +19,8 @@ pub(super) struct ClusterFile {
     pub(super) settings: Vec<Setting>,
     /// What an operator should know, such as addresses that are not used.
     pub(super) notes: Vec<String>,
+    /// What does not happen although the file asks for it.
+    pub(super) warnings: Vec<String>,
     /// The cluster that it describes; `None` for a single server.
     pub(super) cluster: Option<Cluster>,
 }
@@ -148,22 +151,43 @@ fn translate(
     }
     settings.append(&mut own);
     let is_said = settings.iter().any(|setting| setting.name == "listeners");
-    if let Some(kafka) = listed.filter(|_| cluster.is_some() && !is_said) {
-        settings.push(Setting::new("listeners", &plaintext(kafka), origin));
+    let mut warnings = Vec::from_iter(unused_advertisements(file, parsed));
+    match listed.filter(|_| !is_said) {
+        // A single server behind a forwarded port has to start, although it can not listen where clients reach it.
+        Some(kafka) if cluster.is_none() && !is_own(kafka) => warnings.push(format!(
+            "{file}: peers.kafka: {kafka} is no address of this machine, so the server only advertises it: say where to listen with kafka under [bind]"
+        )),
+        Some(kafka) => settings.push(Setting::new("listeners", &plaintext(kafka), origin)),
+        None => {}
     }
     failure.unless_any(ClusterFile {
         settings,
-        notes: if cluster.is_some() {
-            Vec::new()
-        } else {
-            notes(file, parsed)
-        },
+        warnings,
+        notes: notes(file, parsed),
         cluster,
     })
 }
 
 fn plaintext(address: &str) -> String {
     format!("PLAINTEXT://{address}")
+}
+
+/// Whether this machine can listen at an address. It may look the name up.
+fn is_own(address: &str) -> bool {
+    let found = address.parse::<HostPort>().ok();
+    let found = found.and_then(|it| it.bind_addresses().ok());
+    found.is_some_and(|all| all.iter().any(|it| is_this_machine(it.ip())))
+}
+
+/// Nobody is told where the ports for HTTP are.
+fn unused_advertisements(file: &str, parsed: &Parsed) -> impl Iterator<Item = String> {
+    let names = parsed.advertise.named().map(|(name, _)| name);
+    let unused = names.filter(|name| !PEER_NAMES.contains(name));
+    unused.map(move |name| {
+        format!(
+            "{file}: advertise.{name} has no effect: to open that port, write {name} under [bind]"
+        )
+    })
 }
 
 fn check_only_peer(file: &str, parsed: &Parsed, node_id: Option<i32>, failure: &mut ConfigFailure) {
@@ -207,13 +231,14 @@ impl Addresses {
 }
 
 fn notes(file: &str, parsed: &Parsed) -> Vec<String> {
-    let unused: Vec<String> = parsed
-        .bind
-        .named()
-        .filter(|(name, _)| matches!(*name, "wal" | "raft"))
-        .map(|(name, _)| format!("bind.{name}"))
-        .collect();
-    if unused.is_empty() {
+    let peers = parsed.peers.iter().map(|peer| ("peers", &peer.addresses));
+    let mut unused = Vec::new();
+    for (table, addresses) in [("bind", &parsed.bind)].into_iter().chain(peers) {
+        let names = addresses.named().map(|(name, _)| name);
+        let names = names.filter(|name| matches!(*name, "wal" | "raft"));
+        unused.extend(names.map(|name| format!("{table}.{name}")));
+    }
+    if unused.is_empty() || parsed.peers.len() > 1 {
         return Vec::new();
     }
     vec![format!(
@@ -369,7 +394,7 @@ mod tests {
     const PEER: &str = r#"
         [[peers]]
         id = 1
-        kafka = "example.org:9092"
+        kafka = "127.0.0.1:22092"
         wal   = "localhost:9291"
         raft  = "localhost:5001"
     "#;
@@ -424,13 +449,17 @@ mod tests {
     }
 
     #[test]
-    fn the_only_peer_says_what_to_advertise() {
+    fn the_only_peer_says_what_to_advertise_and_where_to_listen() {
         let found = values(&format!("node_id = 1\n{PEER}"));
         let expected = pairs(&[
             ("node.id", "1"),
-            ("advertised.listeners", "PLAINTEXT://example.org:9092"),
+            ("advertised.listeners", "PLAINTEXT://127.0.0.1:22092"),
+            ("listeners", "PLAINTEXT://127.0.0.1:22092"),
         ]);
         assert_eq!(found, expected);
+        let elsewhere = read("n.toml", &PEER.replace("127.0.0.1", "192.0.2.1"), None).unwrap();
+        assert!(elsewhere.settings.iter().all(|it| it.name != "listeners"));
+        assert!(elsewhere.warnings.concat().contains("under [bind]"));
     }
 
     #[test]

@@ -10,10 +10,11 @@ mod escapes;
 use std::io;
 use std::path::{Path, PathBuf};
 
+pub(super) use self::bitnami::is_source as is_of_bitnami;
 use super::Advertise;
 use super::failure::ConfigFailure;
 use super::listeners::items;
-use super::settings::{Origin, Setting, Settings, is_known, suggestion, unknown};
+use super::settings::{Origin, Setting, Settings, is_known, unknown};
 
 /// What the environment says.
 #[derive(Debug, Default)]
@@ -212,13 +213,8 @@ fn general(
         environment.settings.push(setting);
     } else {
         let key = keys(name).pop().unwrap_or_default();
-        let nameless = unknown(&Setting::new(&key, "", origin));
-        let end = if suggestion(&key).is_some() {
-            ""
-        } else {
-            "; it has no effect"
-        };
-        environment.warnings.push(format!("{nameless}{end}"));
+        let warning = unknown(&Setting::new(&key, value, origin), "it has no effect");
+        environment.warnings.push(warning);
     }
     Ok(())
 }
@@ -447,7 +443,8 @@ mod tests {
         };
         check("KAFKA_NUM_PARTITION", "did you mean num.partitions?");
         check("CHRONIK_NUM_PARTITION", "did you mean num.partitions?");
-        check("KAFKA_CREATE_TOPICS", "it has no effect");
+        check("KAFKA_CREATE_TOPICS", "chronik topic create");
+        check("KAFKA_COLOUR", "it has no effect");
     }
 
     #[test]

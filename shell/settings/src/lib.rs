@@ -30,6 +30,7 @@ mod settings;
 mod sizing;
 mod templates;
 mod tls;
+mod zookeeper;
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
@@ -39,7 +40,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_model::NodeId;
-use chronik_model::config::{BrokerConfig, Effect, Layers, broker_key, is_key_of_kafka_3};
+use chronik_model::config::{
+    BrokerConfig, Effect, Layers, broker_key, is_key_of_kafka_3, unmet_need_of_broker,
+};
 
 use address::LOCALHOST;
 pub use address::{Advertise, HostPort};
@@ -220,7 +223,13 @@ impl Given<'_> {
                 let alone = self.build(Peers::None)?;
                 Ok(only_voter::choose(alone, self.build(Peers::Keys(list))))
             }
-            (None, list) => self.build(list.map_or(Peers::None, Peers::Keys)),
+            (None, Some(list)) => self.build(Peers::Keys(list)),
+            (None, None) => {
+                let mut config = self.build(Peers::None)?;
+                config.warnings.extend(zookeeper::warning(self.settings));
+                config.first_start_refusal = zookeeper::refusal(self.settings);
+                Ok(config)
+            }
         }
     }
 
@@ -268,6 +277,7 @@ impl Given<'_> {
                 .chain(without_effect(settings))
                 .collect(),
             warnings: Vec::new(),
+            first_start_refusal: None,
         };
         Ok(ServerConfig {
             warnings: self.warnings_of(&config),
@@ -277,6 +287,7 @@ impl Given<'_> {
 
     fn warnings_of(&self, config: &ServerConfig) -> Vec<String> {
         let mut all = self.warnings.clone();
+        all.extend(unmet_needs(self.settings));
         all.extend(of_others(self.settings));
         all.extend(tls::warnings(self.settings, config));
         all.extend(logins::warnings(self.settings, config));
@@ -369,12 +380,15 @@ fn read_config(
         return Ok(ClusterFile {
             settings: properties::read(&file, &bytes, &mut environment.warnings)?,
             notes: Vec::new(),
+            warnings: Vec::new(),
             cluster: None,
         });
     }
     let text = str::from_utf8(&bytes)
         .map_err(|error| ConfigFailure::invalid(format!("{file}: not UTF-8: {error}")))?;
-    cluster_file::read(&file, text, node_id)
+    let mut read = cluster_file::read(&file, text, node_id)?;
+    environment.warnings.append(&mut read.warnings);
+    Ok(read)
 }
 
 fn of_flags(flags: &ServerFlags) -> impl Iterator<Item = Setting> {
@@ -476,6 +490,14 @@ fn without_effect(settings: &Settings) -> Option<String> {
     listed(settings, is_idle).map(|names| format!("accepted without effect: {names}"))
 }
 
+/// A line for each key without effect that somebody has set for a purpose.
+fn unmet_needs(settings: &Settings) -> impl Iterator<Item = String> {
+    settings.iter().filter_map(|it| {
+        let advice = unmet_need_of_broker(&it.name, &it.value)?;
+        Some(it.problem(&format!("it has no effect: {advice}")))
+    })
+}
+
 /// One line about all keys that nobody here knows, and that Kafka would hand to a plug-in.
 fn of_others(settings: &Settings) -> Option<String> {
     let is_foreign = |name: &str| !is_known(name) && is_of_others(name);
@@ -486,7 +508,9 @@ fn of_others(settings: &Settings) -> Option<String> {
 }
 
 fn listed(settings: &Settings, is_meant: impl Fn(&str) -> bool) -> Option<String> {
-    let names = settings.iter().map(|setting| setting.name.as_str());
+    // Each of those has a warning of its own.
+    let others = (settings.iter()).filter(|it| unmet_need_of_broker(&it.name, &it.value).is_none());
+    let names = others.map(|setting| setting.name.as_str());
     let names: Vec<&str> = names.filter(|name| is_meant(name)).collect();
     (!names.is_empty()).then(|| names.join(", "))
 }

@@ -70,6 +70,8 @@ pub struct ServerConfig {
     pub notes: Vec<String>,
     /// What is worth one line at level warn.
     pub warnings: Vec<String>,
+    /// Why this server must not begin a data directory. One that has its data starts all the same.
+    pub first_start_refusal: Option<String>,
 }
 
 /// Node number of a new data directory when nobody chose one.

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use chronik_model::IntoBTree;
 use chronik_model::config::{
     ConfigError, begins_like_a_broker_key, broker_key, broker_keys, is_key_of_kafka_3, process_key,
-    process_keys, topic_key, validate,
+    process_keys, topic_key, unmet_need, validate,
 };
 
 use super::failure::ConfigFailure;
@@ -189,7 +189,7 @@ fn check_one(setting: &Setting) -> Result<(), String> {
         return if is_known(&setting.name) || is_of_others(&setting.name) {
             Ok(())
         } else {
-            Err(unknown(setting))
+            Err(unknown(setting, "remove it"))
         };
     };
     match validate(key, &setting.value) {
@@ -202,9 +202,12 @@ fn check_one(setting: &Setting) -> Result<(), String> {
     }
 }
 
-/// What to say about a key that nobody knows.
-pub(crate) fn unknown(setting: &Setting) -> String {
+/// What to say about a key that nobody knows. It ends with `otherwise` if there is no better advice.
+pub(crate) fn unknown(setting: &Setting, otherwise: &str) -> String {
     let Setting { name, origin, .. } = setting;
+    if let Some(advice) = unmet_need(name, &setting.value) {
+        return format!("{origin}: unknown key {name}; {advice}");
+    }
     if let Some(default) = topic_key(name).and_then(|key| key.synonym()) {
         return format!(
             "{origin}: {name} belongs to single topics; the default of all topics is {default}"
@@ -212,7 +215,7 @@ pub(crate) fn unknown(setting: &Setting) -> String {
     }
     match suggestion(name) {
         Some(similar) => format!("{origin}: unknown key {name}; did you mean {similar}?"),
-        None => format!("{origin}: unknown key {name}"),
+        None => format!("{origin}: unknown key {name}; {otherwise}"),
     }
 }
 
@@ -226,7 +229,7 @@ pub(crate) fn is_of_others(name: &str) -> bool {
 }
 
 /// The known key that looks most like `name`, with the listener that `name` is for.
-pub(crate) fn suggestion(name: &str) -> Option<String> {
+fn suggestion(name: &str) -> Option<String> {
     let wanted = name.to_ascii_lowercase().replace('_', ".");
     let of_listener = wanted
         .strip_prefix(LISTENER_PREFIX)

@@ -161,8 +161,7 @@ fn kafkas_own_file_works() {
 #[test]
 fn a_file_made_for_kafka_3_works() {
     let config = properties(
-        "delegation.token.master.key=x\n\
-         log.message.downconversion.enable=true\n\
+        "log.message.downconversion.enable=true\n\
          log.message.timestamp.difference.max.ms=9223372036854775807\n\
          password.encoder.secret=x\n",
     )
@@ -170,7 +169,7 @@ fn a_file_made_for_kafka_3_works() {
     assert_eq!(
         config.notes,
         [
-            "accepted without effect: delegation.token.master.key, log.message.downconversion.enable, \
+            "accepted without effect: log.message.downconversion.enable, \
              log.message.timestamp.difference.max.ms, password.encoder.secret"
         ]
     );

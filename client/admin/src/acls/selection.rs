@@ -101,6 +101,15 @@ impl Acl {
         alike.check()
     }
 
+    /// Why it may not do what its author expects. Unlike a topic, a group or a user may have a `*` in its name.
+    pub fn warning(&self) -> Option<String> {
+        let is_odd = |it: &&String| it.ends_with('*') && *it != WILDCARD && *it != "User:*";
+        let name = [&self.name, &self.principal].into_iter().find(is_odd)?;
+        Some(format!(
+            "the * in '{name}' is no wildcard. Resources can have a prefix, with the pattern prefixed; principals can not"
+        ))
+    }
+
     /// Refuses a name or prefix that no topic can have. Such an ACL of another client can still be found and deleted.
     fn check_topic(&self) -> Result<(), String> {
         let name = &self.name;

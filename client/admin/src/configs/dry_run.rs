@@ -1,10 +1,8 @@
 //! The dry run of a change: every leader is asked about its own partitions, and the answers are added up.
 
 use chronik_client::{Client, ClientResult, plain};
-use chronik_client_core::Target;
 use chronik_model::{IntoBTree, NodeId, calendar};
-use chronik_protocol::messages::DescribeConfigsRequest;
-use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, NODE_TAG, Question};
+use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, Question};
 use serde_json::{Value, json};
 
 use super::{Alteration, ConfigResource, answer_in, question_about, target, words};
@@ -19,6 +17,8 @@ pub struct Forecast {
     is_unknown: bool,
     silent: Vec<Silent>,
     unread: Unread,
+    /// See [`Alteration::warnings`].
+    risks: Vec<String>,
 }
 
 /// A leader that did not answer.
@@ -68,6 +68,7 @@ impl Forecast {
                 is_unknown: !matches!(resource, ConfigResource::BrokerLogger(_)),
                 unread: Unread::default(),
                 silent: Vec::new(),
+                risks: Vec::new(),
             });
         };
         let mut silent = Vec::new();
@@ -76,7 +77,8 @@ impl Forecast {
             .into_iter()
             .filter(|(it, _)| *it != first)
         {
-            let reason = match ask_leader(client, NodeId(broker), &request) {
+            let answer = super::ask_broker(client, NodeId(broker), request.clone());
+            let reason = match answer.map(|it| answer_in(&it)) {
                 Ok(Some(Answer::DryRun(theirs))) if theirs.broker == broker => {
                     // Brokers can have other defaults, so each knows best which of its partitions are concerned.
                     let own = theirs.leaders.get(&broker).copied().unwrap_or(0);
@@ -102,6 +104,7 @@ impl Forecast {
             unread: unread(client, &plan),
             plan,
             is_unknown: false,
+            risks: alteration.warnings(client),
             silent,
         })
     }
@@ -116,10 +119,16 @@ impl Forecast {
         self.plan.warning.as_deref()
     }
 
+    /// That, and the promises that the change takes away.
+    pub fn warnings(&self) -> impl Iterator<Item = &str> {
+        let risks = self.risks.iter().map(String::as_str);
+        self.warning().into_iter().chain(risks)
+    }
+
     /// For people.
     pub fn lines(&self) -> Vec<String> {
         let keys = self.plan.keys.iter().map(key_line);
-        let warning = self.warning().map(|it| format!("warning: {it}"));
+        let warning = self.warnings().map(|it| format!("warning: {it}"));
         let effects = self.effects().into_iter().chain(self.gaps()).chain(warning);
         let lines = keys.chain(effects.map(|line| format!("  {line}")));
         lines.map(|line| plain(&line).into_owned()).collect()
@@ -229,6 +238,7 @@ impl Forecast {
             "complete": self.is_complete(),
             "loses_records": self.may_lose_records(),
             "unread": self.unread,
+            "warnings": Vec::from_iter(self.warnings()),
             "lines": self.lines(),
             "not_answered": silent.collect::<Vec<_>>(),
         })
@@ -242,23 +252,6 @@ fn unread(client: &mut Client, plan: &DryRun) -> Unread {
         unread.incomplete = Some("the brokers do not name all partitions".to_owned());
     }
     unread
-}
-
-/// A forwarding listener shows no other broker, and hands the request on.
-fn ask_leader(
-    client: &mut Client,
-    leader: NodeId,
-    request: &DescribeConfigsRequest,
-) -> ClientResult<Option<Answer>> {
-    let target = match client.nodes()?.contains(&leader) {
-        true => Target::Broker(leader),
-        false => Target::Any,
-    };
-    let id = leader.0.to_be_bytes().to_vec();
-    let request = request
-        .clone()
-        .with_unknown_tagged_field(NODE_TAG, id.into());
-    client.call(target, &request).map(|it| answer_in(&it))
 }
 
 fn key_line(

@@ -10,8 +10,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_client::{
-    Client, ClientError, ClientResult, Fetched, Isolation, Reader, WriteOptions, Writer, described,
-    list_offset, parse_topic,
+    Client, ClientError, ClientResult, Fetched, Isolation, NewRecord, Reader, WriteOptions, Writer,
+    described, list_offset, parse_topic,
 };
 use chronik_client_core::calls::{EARLIEST, IfMissing, LATEST};
 use chronik_model::batch::{BatchError, OwnedRecord, RecordView, batches, records};
@@ -273,7 +273,12 @@ impl Run<'_> {
             let headers = record
                 .headers
                 .filter(|it| !it.key.starts_with(HEADER_PREFIX));
-            writer.add_parts(record.key, record.value, &Vec::from_iter(headers))?;
+            writer.add(&NewRecord {
+                key: record.key,
+                value: record.value,
+                headers: &Vec::from_iter(headers),
+                ..NewRecord::default()
+            })?;
         }
         while writer.send_next()?.is_some() {}
         Ok(())

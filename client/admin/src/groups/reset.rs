@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 
 use chronik_client::{
-    Client, ClientError, ClientResult, call_coordinator, described, no_such_partition, now_ms,
-    parse_offset, parse_partition, parse_period_ms, parse_topic,
+    Client, ClientError, ClientResult, call_coordinator, described, duration_ms, no_such_partition,
+    now_ms, parse_offset, parse_partition, parse_time_ms, parse_topic,
 };
 use chronik_client_core::calls::{
     self, CommittedOffset, EARLIEST, IfMissing, LATEST, PartitionName,
 };
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName, calendar};
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use super::offsets::stored;
@@ -78,19 +78,24 @@ impl ResetTo {
 }
 
 impl FromStr for ResetTo {
-    type Err = &'static str;
+    type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
+    fn from_str(text: &str) -> Result<Self, String> {
         let number = |text| parse_offset(text).ok();
-        let place = match (text, text.split_at_checked(1)) {
-            ("earliest" | "beginning" | "start", _) => Some(Self::Earliest),
-            ("latest" | "end", _) => Some(Self::Latest),
-            (_, Some(("@", ms))) => number(ms).map(|it| Self::Time(it.0)),
-            (_, Some(("-", back))) => (number(back).map(|it| Self::BeforeEnd(it.0)))
-                .or_else(|| parse_period_ms(back).ok().map(Self::Age)),
-            _ => (number(text).map(Self::Offset)).or_else(|| calendar::parse(text).map(Self::Time)),
+        let back = text.strip_prefix('-');
+        let place = match text {
+            "earliest" | "beginning" | "start" => Some(Self::Earliest),
+            "latest" | "end" => Some(Self::Latest),
+            _ => (back.and_then(number).map(|it| Self::BeforeEnd(it.0)))
+                .or_else(|| number(text).map(Self::Offset))
+                .or_else(|| duration_ms(back.unwrap_or(text)).map(Self::Age)),
         };
-        place.ok_or("expected a number from 0, earliest, latest, -5 for five before the end, or a time: -30m, -7d, 2026-03-01T12:30:00, @MILLISECONDS")
+        match (place, parse_time_ms(text)) {
+            (Some(place), _) => Ok(place),
+            (None, Ok(time_ms)) => Ok(Self::Time(time_ms)),
+            (None, Err(why)) if text.starts_with('@') => Err(why),
+            (None, Err(_)) => Err("expected a number from 0, earliest, latest, -5 for five before the end, or a time: -30m, -7d, 2026-03-01, 2026-03-01T12:30, @MILLISECONDS".to_owned()),
+        }
     }
 }
 
@@ -169,7 +174,7 @@ described! {
 ///
 /// # Errors
 /// Those of [`call_coordinator`] and [`chronik_client::list_offset`]; [`ClientError::Usage`] for a partition that is not there, or has nothing to
-/// shift; [`ClientError::Refused`] for a group with members.
+/// shift, and if there is nothing to move; [`ClientError::Refused`] for a group with members.
 pub fn reset(
     client: &mut Client,
     group: &str,
@@ -242,6 +247,13 @@ fn reset_selected(
     let is_share = as_share || shared::ask(client, group)?.is_some();
     let offsets = stored(client, group, is_share)?;
     let targets = select(client, &offsets)?;
+    if targets.is_empty() {
+        // Brokers answer with no offsets also for a group that is not there.
+        describe::ask(client, group)?;
+        return Err(ClientError::Usage(format!(
+            "group {group} has committed no offsets. Name its topics with --topic"
+        )));
+    }
     let moves = plan(client, &offsets, targets, execute)?;
     match (execute, is_share) {
         (true, true) => shared::alter(group, &moves, client)?,

@@ -6,7 +6,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD};
 use chronik_model::IntoBTree;
 use chronik_security::sasl::{Credentials, LoginModule, Secret};
 use chronik_tls::{Http, read_trust_store, system_roots, without_password};
@@ -80,14 +80,27 @@ impl Tokens {
 
     /// A token that is good for a while.
     pub(super) fn credentials(&self) -> Result<Credentials, String> {
-        let token = match &self.source {
-            Source::File(path) => read_file(path)
-                .map(Secret::new)
-                .map_err(|why| format!("can not read the token in {}: {why}", path.display()))?,
-            Source::Provider(provider) => provider.token()?,
-        };
+        let token = self.token()?;
         let token = String::from_utf8_lossy(token.expose());
         Ok(Credentials::bearer(token.trim(), self.extensions.clone()))
+    }
+
+    /// The claim `sub`, if the token is a JWT.
+    pub(super) fn subject(&self) -> Option<String> {
+        let token = self.token().ok()?;
+        let claims = token.expose().split(|it| *it == b'.').nth(1)?;
+        let claims = BASE64_URL_SAFE_NO_PAD.decode(claims).ok()?;
+        let claims: Value = serde_json::from_slice(&claims).ok()?;
+        Some(claims.get("sub")?.as_str()?.to_owned())
+    }
+
+    fn token(&self) -> Result<Secret, String> {
+        match &self.source {
+            Source::File(path) => read_file(path)
+                .map(Secret::new)
+                .map_err(|why| format!("can not read the token in {}: {why}", path.display())),
+            Source::Provider(provider) => provider.token(),
+        }
     }
 }
 

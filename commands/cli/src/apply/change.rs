@@ -15,14 +15,15 @@ use chronik_model::{ErrorCode, TopicName};
 use serde::Serialize;
 
 use super::current::Current;
+use super::mistakes::Mistakes;
 use super::wanted::{Wanted, WantedTopic};
 use super::yaml::Location;
 
 /// By user.
-pub(super) type Passwords<'a> = BTreeMap<&'a str, String>;
+pub(super) type Passwords = BTreeMap<String, String>;
 
 /// A key without a value is removed.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) enum Change {
     CreateTopic(TopicName, NewTopic),
     /// With the new total.
@@ -62,27 +63,105 @@ impl Change {
         }
     }
 
-    /// Asks the cluster whether it would take the change. Kafka can not ask that about users, ACLs and deletions.
+    /// The promises that it takes away. A dry run shows those of a topic that exists among its effects.
+    pub(super) fn warnings(&self, client: &mut Client, is_dry_run: bool) -> Vec<String> {
+        if let Self::CreateTopic(name, new) = self {
+            new.warnings(client, name)
+        } else if let (Self::Configure(name, edits), false) = (self, is_dry_run) {
+            let alteration = Alteration {
+                resource: ConfigResource::Topic(name.clone()),
+                values: edits.clone(),
+                reverts: None,
+            };
+            alteration.warnings(client)
+        } else {
+            Vec::new()
+        }
+    }
+
+    /// Asks the cluster whether it would take the change, and adds what it refuses to `mistakes`. Kafka can not ask that about
+    /// users, ACLs and deletions.
     ///
     /// # Errors
-    /// Those of [`Client::call`], and [`ClientError::Usage`] with the line of what is refused.
-    pub(super) fn validate(&self, client: &mut Client, wanted: &Wanted) -> ClientResult<()> {
-        let Err(error) = self.send(client, None) else {
-            return Ok(());
-        };
-        let at = if let Self::CreateTopic(name, _)
-        | Self::AddPartitions(name, _)
-        | Self::Configure(name, _) = self
-        {
-            Some(blamed(&wanted.topics[name], &error))
+    /// Those of [`Client::call`].
+    pub(super) fn validate(
+        &self,
+        client: &mut Client,
+        wanted: &Wanted,
+        mistakes: &mut Mistakes,
+    ) -> ClientResult<()> {
+        let mut rest = self.clone();
+        // A broker names one mistake of a topic, so it is asked again without that.
+        while let Err(error) = rest.send(client, None) {
+            if error.code().is_none() || error.is_retriable() {
+                return Err(error);
+            }
+            if let Self::CreateTopic(name, _) = self
+                && error.code() == Some(ErrorCode::TopicAlreadyExists)
+                && topics::is_any_hidden(client, slice::from_ref(name))?
+            {
+                mistakes.add(&wanted.topics[name].at.error(format_args!(
+                    "topic {name} exists, but you may not describe it. You need Describe and DescribeConfigs on it first"
+                )));
+                break;
+            }
+            let blamed = rest.take_blamed(wanted, &error);
+            let Some(at) = blamed.or_else(|| self.location(wanted)) else {
+                return Err(error);
+            };
+            mistakes.add(&at.error(error.advising("")));
+            if blamed.is_none() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes the value that a refusal is about, and returns its line. Brokers name a wrong setting only in their message.
+    fn take_blamed<'a>(&mut self, wanted: &'a Wanted, error: &ClientError) -> Option<&'a Location> {
+        let message = error.to_string();
+        let named =
+            |topic: &'a WantedTopic| topic.config.iter().filter(|it| message.contains(it.0));
+        if let Self::CreateTopic(name, new) = self {
+            let topic = &wanted.topics[&*name];
+            if error.code() == Some(ErrorCode::InvalidPartitions) {
+                return new
+                    .partitions
+                    .take()
+                    .and(topic.partitions.as_ref())
+                    .map(|it| &it.1);
+            }
+            if error.code() == Some(ErrorCode::InvalidReplicationFactor) {
+                return new
+                    .replicas
+                    .take()
+                    .and(topic.replicas.as_ref())
+                    .map(|it| &it.1);
+            }
+            let sent = named(topic).filter(|(key, _)| new.config.iter().any(|it| it.key == **key));
+            let (key, (_, at)) = sent.max_by_key(|it| it.0.len())?;
+            new.config.retain(|it| it.key != *key);
+            Some(at)
+        } else if let Self::Configure(name, edits) = self {
+            let sent = named(&wanted.topics[&*name])
+                .filter(|(key, _)| edits.iter().any(|it| it.0 == **key));
+            let (key, (_, at)) = sent.max_by_key(|it| it.0.len())?;
+            edits.retain(|it| it.0 != *key);
+            Some(at)
+        } else {
+            None
+        }
+    }
+
+    fn location<'a>(&self, wanted: &'a Wanted) -> Option<&'a Location> {
+        if let Self::CreateTopic(name, _) | Self::Configure(name, _) = self {
+            Some(&wanted.topics[name].at)
+        } else if let Self::AddPartitions(name, _) = self {
+            wanted.topics[name].partitions.as_ref().map(|it| &it.1)
         } else if let Self::Limit(entity, _) = self {
             wanted.quotas.get(&entity.canonical()).map(|it| &it.at)
         } else {
             None
-        };
-        match at.filter(|_| error.code().is_some() && !error.is_retriable()) {
-            Some(at) => Err(at.error(error.advising(""))),
-            None => Err(error),
         }
     }
 
@@ -90,12 +169,12 @@ impl Change {
     ///
     /// # Errors
     /// Those of [`Client::call`], and the cluster's refusal.
-    pub(super) fn make(&self, client: &mut Client, passwords: &Passwords<'_>) -> ClientResult<()> {
+    pub(super) fn make(&self, client: &mut Client, passwords: &Passwords) -> ClientResult<()> {
         self.send(client, Some(passwords))
     }
 
     /// Without passwords it only validates.
-    fn send(&self, client: &mut Client, passwords: Option<&Passwords<'_>>) -> ClientResult<()> {
+    fn send(&self, client: &mut Client, passwords: Option<&Passwords>) -> ClientResult<()> {
         let validate_only = passwords.is_none();
         match (self, passwords) {
             (Self::CreateTopic(name, new), _) => {
@@ -224,16 +303,4 @@ fn acl_line(action: &'static str, acl: &Acl) -> Difference {
             acl.permission, acl.operation, acl.resource_type, acl.name, acl.pattern, acl.host
         ),
     }
-}
-
-/// The line that a refusal is about. Brokers name a wrong setting only in their message.
-fn blamed<'a>(topic: &'a WantedTopic, error: &ClientError) -> &'a Location {
-    let message = error.to_string();
-    let named = topic.config.iter().filter(|it| message.contains(it.0));
-    let found = match error.code() {
-        Some(ErrorCode::InvalidPartitions) => topic.partitions.as_ref().map(|it| &it.1),
-        Some(ErrorCode::InvalidReplicationFactor) => topic.replicas.as_ref().map(|it| &it.1),
-        _ => named.max_by_key(|it| it.0.len()).map(|(_, (_, at))| at),
-    };
-    found.unwrap_or(&topic.at)
 }

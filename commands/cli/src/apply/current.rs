@@ -27,6 +27,8 @@ pub(super) struct Current {
     pub(super) lacks_authorizer: bool,
     /// The user of SCRAM who runs the command.
     pub(super) own_user: Option<String>,
+    /// The names that ACLs may have for whoever runs it, with any kind of login.
+    pub(super) own_names: Vec<String>,
     pub(super) registry_topic: String,
 }
 
@@ -64,6 +66,7 @@ impl Current {
             }
         }
         if kinds.contains(&Kind::Acls) {
+            current.own_names = client.login().usual_names();
             match acls::list(client, &Selection::default()) {
                 Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => {
                     current.lacks_authorizer = true

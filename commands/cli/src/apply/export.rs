@@ -8,9 +8,9 @@ use chronik_model::IntoBTree;
 use clap::Args;
 use serde_json::{Map, Value, json};
 
-use super::Kind;
 use super::current::Current;
-use crate::output::Output;
+use super::{Kind, omissions};
+use crate::output::{Output, prefixed, tell};
 
 /// Arguments of `export`.
 #[derive(Debug, Clone, Args)]
@@ -20,19 +20,40 @@ pub struct ExportArgs {
     only: Vec<Kind>,
 }
 
+const SOME_TOPICS: &str = "you may not describe all topics, so the export may lack some. Do not apply it with --delete-unlisted topics";
+
 /// The keys and values of one item of a section, in the order of the file.
 type Item = Vec<(String, Value)>;
 
-/// Runs `export`. `apply` reads its JSON too.
+/// Runs `export`. `apply` reads its JSON too. What the file lacks is said on standard error.
 ///
 /// # Errors
 /// Those of [`Current::read`].
 pub(crate) fn export(args: &ExportArgs, client: &mut Client) -> ClientResult<Output> {
-    let kinds = Kind::ALL
+    let mut kinds: BTreeSet<_> = Kind::ALL
         .into_iter()
         .filter(|it| args.only.is_empty() || args.only.contains(it))
         .into_btree();
-    let (json, lines) = file(&Current::read(client, &kinds, |_| true)?, &kinds);
+    let current = Current::read(client, &kinds, |_| true)?;
+    let is_partial = kinds.contains(&Kind::Topics) && omissions::may_lack_topics(client)?;
+    // An empty section would say that there are none, and allow `apply` to delete them all.
+    if is_partial && current.topics.is_empty() {
+        kinds.remove(&Kind::Topics);
+    }
+    let (json, mut lines) = file(&current, &kinds);
+    let mut notes = Vec::from_iter(omissions::inherited(&current));
+    if is_partial {
+        // Whoever applies the file may never see this run's messages.
+        lines.insert(
+            0,
+            "# Its author may not describe all topics, so this file may lack some.".to_owned(),
+        );
+        notes.insert(0, SOME_TOPICS.to_owned());
+    }
+    if args.only.is_empty() {
+        notes.extend(omissions::other_settings(client));
+    }
+    prefixed("note: ", &notes).iter().for_each(|it| tell(it));
     Ok(Output::new(json, lines))
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use chronik_client::{ClientError, ClientResult};
 
+use super::mistakes::Mistakes;
 use super::wanted::{PasswordSource, WantedUser};
 use super::yaml::{self, Location, Node};
 use crate::terminal::password_in;
@@ -13,34 +14,20 @@ use crate::text;
 
 const MAX_FILE_BYTES: u64 = 32 << 20;
 
-/// The documents of these files, and of the YAML and JSON files below these directories.
-///
-/// # Errors
-/// [`ClientError::Usage`] for a file that can not be read or parsed.
-pub(super) fn documents(paths: &[PathBuf]) -> ClientResult<Vec<Node>> {
+/// The documents of these files, and of the YAML and JSON files below these directories. One that can not be read or parsed is
+/// a mistake.
+pub(super) fn documents(paths: &[PathBuf], mistakes: &mut Mistakes) -> Vec<Node> {
     let mut all = Vec::new();
     for path in paths {
-        let file = path.display().to_string();
-        let unreadable = |why| ClientError::Usage(format!("cannot read {file}: {why}"));
-        if path.is_dir() {
-            all.extend(documents(&children(path).map_err(unreadable)?)?);
-            continue;
-        }
-        let bytes = match file.as_str() {
-            "-" => bytes_of(io::stdin()),
-            _ => File::open(path).and_then(bytes_of),
+        let read = match path.is_dir() {
+            true => children(path)
+                .map(|it| documents(&it, mistakes))
+                .map_err(|why| unreadable(path, &why)),
+            false => documents_of(path),
         };
-        let bytes = bytes.map_err(unreadable)?;
-        let text = text::checked(&bytes).map_err(|(line, why)| {
-            Location {
-                file: file.as_str().into(),
-                line,
-            }
-            .error(why)
-        })?;
-        all.extend(yaml::parse(&file, text)?);
+        all.extend(mistakes.note(read).unwrap_or_default());
     }
-    Ok(all)
+    all
 }
 
 /// The password of a user. `directory` is that of `--passwords`.
@@ -84,6 +71,24 @@ pub(super) fn password(
         user.at
             .error(format_args!("user {name} needs a password: {why}"))
     })
+}
+
+fn documents_of(path: &Path) -> ClientResult<Vec<Node>> {
+    let file = path.display().to_string();
+    let bytes = match file.as_str() {
+        "-" => bytes_of(io::stdin()),
+        _ => File::open(path).and_then(bytes_of),
+    };
+    let bytes = bytes.map_err(|why| unreadable(path, &why))?;
+    let text = text::checked(&bytes).map_err(|(line, why)| {
+        let file = file.as_str().into();
+        Location { file, line }.error(why)
+    })?;
+    yaml::parse(&file, text)
+}
+
+fn unreadable(path: &Path, why: &io::Error) -> ClientError {
+    ClientError::Usage(format!("cannot read {}: {why}", path.display()))
 }
 
 /// Hidden entries are left out: git, editors and Kubernetes keep copies there.

@@ -11,6 +11,7 @@ use chronik_model::{ErrorCode, IntoBTree, TopicName};
 
 use super::change::Change;
 use super::current::{Current, CurrentTopic};
+use super::mistakes::Mistakes;
 use super::settings::{is_same, may_delete_records};
 use super::wanted::{PasswordSource, Wanted, WantedTopic};
 use super::{ApplyArgs, Kind};
@@ -33,14 +34,21 @@ struct Planner<'a> {
     wanted: &'a Wanted,
     current: &'a Current,
     args: &'a ApplyArgs,
+    mistakes: &'a mut Mistakes,
     plan: Plan,
 }
 
-/// The changes that make the cluster equal to the files, as far as the flags allow.
+/// The changes that make the cluster equal to the files, as far as the flags allow. What no change can reach, such as fewer
+/// partitions, is added to `mistakes`.
 ///
 /// # Errors
-/// [`ClientError::Usage`] for what no change can reach, such as fewer partitions.
-pub(super) fn plan(wanted: &Wanted, current: &Current, args: &ApplyArgs) -> ClientResult<Plan> {
+/// [`ClientError::Usage`] for a kind that is to be deleted, and that the files do not mention.
+pub(super) fn plan(
+    wanted: &Wanted,
+    current: &Current,
+    args: &ApplyArgs,
+    mistakes: &mut Mistakes,
+) -> ClientResult<Plan> {
     if let Some(kind) = args
         .delete_unlisted
         .iter()
@@ -59,13 +67,14 @@ pub(super) fn plan(wanted: &Wanted, current: &Current, args: &ApplyArgs) -> Clie
         wanted,
         current,
         args,
+        mistakes,
         plan,
     };
-    planner.topics()?;
+    planner.topics();
     planner.users();
     // Quotas may throttle this command, and ACLs may lock it out, so they come last.
     planner.quotas();
-    planner.acls()?;
+    planner.acls();
     Ok(planner.plan)
 }
 
@@ -91,7 +100,7 @@ impl Plan {
 }
 
 impl Planner<'_> {
-    fn topics(&mut self) -> ClientResult<()> {
+    fn topics(&mut self) {
         // Brokers validate each new topic alone, so they do not see two that collide.
         let mut metric_names = BTreeMap::new();
         for (name, topic) in &self.wanted.topics {
@@ -100,10 +109,10 @@ impl Planner<'_> {
                     .notes
                     .push(format!("{}: skipped the internal topic {name}", topic.at));
             } else if let Some(old) = self.current.topics.get(name) {
-                self.counts(name, topic, old)?;
+                self.counts(name, topic, old);
                 self.settings(name, topic, old);
             } else if let Some(other) = metric_names.insert(name.as_str().replace('.', "_"), name) {
-                return Err(topic.at.error(format_args!(
+                self.mistakes.add(&topic.at.error(format_args!(
                     "topic {name} collides with {other}, because '.' and '_' count as the same"
                 )));
             } else {
@@ -129,26 +138,20 @@ impl Planner<'_> {
                 self.plan.changes.push(Change::DeleteTopic(name.clone()));
             }
         }
-        Ok(())
     }
 
-    fn counts(
-        &mut self,
-        name: &TopicName,
-        topic: &WantedTopic,
-        old: &CurrentTopic,
-    ) -> ClientResult<()> {
+    fn counts(&mut self, name: &TopicName, topic: &WantedTopic, old: &CurrentTopic) {
         if let Some((replicas, at)) = &topic.replicas
             && usize::try_from(*replicas) != Ok(old.replicas)
         {
             let has = count(old.replicas, "replica");
-            return Err(at.error(format_args!("topic {name} has {has}. Change that first with: topic alter {name} --replicas {replicas}")));
+            self.mistakes.add(&at.error(format_args!("topic {name} has {has}. Change that first with: topic alter {name} --replicas {replicas}")));
         }
         if let Some((total, at)) = &topic.partitions
             && usize::try_from(*total) != Ok(old.partitions)
         {
             if usize::try_from(*total).is_ok_and(|it| it < old.partitions) {
-                return Err(at.error(format_args!(
+                return self.mistakes.add(&at.error(format_args!(
                     "topic {name} has {} partitions, and their number can not be lowered",
                     old.partitions
                 )));
@@ -157,7 +160,6 @@ impl Planner<'_> {
                 .changes
                 .push(Change::AddPartitions(name.clone(), *total));
         }
-        Ok(())
     }
 
     /// All edits of a topic are one change, because brokers check settings against each other.
@@ -303,22 +305,20 @@ impl Planner<'_> {
         }
     }
 
-    fn acls(&mut self) -> ClientResult<()> {
-        let (wanted, mut new) = (self.wanted, Vec::new());
-        for (acl, at) in wanted
-            .acls
-            .iter()
-            .filter(|it| !self.current.acls.contains(it.0))
-        {
-            acl.check().map_err(|why| at.error(why))?;
-            if self.current.lacks_authorizer {
-                return Err(at.error(ClientError::refused(
-                    "create ACLs",
-                    ErrorCode::SecurityDisabled.code(),
-                    None,
-                )));
+    fn acls(&mut self) {
+        let (wanted, mut new, mut warnings) = (self.wanted, Vec::new(), BTreeSet::new());
+        for (acl, at) in &wanted.acls {
+            warnings.extend(acl.warning().map(|it| format!("{at}: {it}")));
+            if !self.current.acls.contains(acl) {
+                let checked = acl.check().map_err(|why| at.error(why));
+                new.extend(self.mistakes.note(checked).map(|()| acl.clone()));
             }
-            new.push(acl.clone());
+        }
+        self.plan.notes.extend(warnings);
+        if let Some(acl) = new.first().filter(|_| self.current.lacks_authorizer) {
+            let code = ErrorCode::SecurityDisabled.code();
+            let refusal = ClientError::refused("create ACLs", code, None);
+            self.mistakes.add(&wanted.acls[acl].error(refusal));
         }
         // Many ACLs take several requests. Denials come first and go last, so that nobody is allowed too much meanwhile.
         new.sort_by_key(|it| it.permission != "deny");
@@ -335,31 +335,24 @@ impl Planner<'_> {
                 && !self.is_unmanaged(Kind::Users, user)
         });
         let mut others = Vec::from_iter(others.cloned());
-        self.keep_own_permission(&mut others);
+        self.keep_own_permissions(&mut others);
         others.sort_by_key(|it| it.permission == "deny");
         if !others.is_empty() {
             self.remove(Kind::Acls, true, Change::DeleteAcls(others));
         }
-        Ok(())
     }
 
-    /// Without the permission to change ACLs, the user who runs the command could not undo a mistake.
-    fn keep_own_permission(&mut self, deleted: &mut Vec<Acl>) {
-        let Some(user) = &self.current.own_user else {
-            return;
-        };
-        let permits = |it: &Acl| {
-            it.principal.strip_prefix("User:") == Some(user.as_str())
-                && matches!(
-                    (it.permission, it.operation, it.resource_type),
-                    ("allow", "alter" | "all", "cluster")
-                )
-        };
-        if deleted.iter().any(permits) && !self.wanted.acls.keys().any(permits) {
-            deleted.retain(|it| !permits(it));
-            self.plan.notes.push(format!(
-                "your user {user} keeps the permission to alter the cluster, which the files lack"
-            ));
+    /// Without them, whoever runs the command could not run it again to undo a mistake.
+    fn keep_own_permissions(&mut self, deleted: &mut Vec<Acl>) {
+        for name in &self.current.own_names {
+            let (principal, before) = (format!("User:{name}"), deleted.len());
+            deleted.retain(|it| it.principal != principal || it.permission != "allow");
+            if deleted.len() < before {
+                self.plan.notes.push(format!(
+                    "your user {name} keeps the permissions that the files lack ({}), so that you are not locked out. Remove them with: acl delete",
+                    count(before - deleted.len(), "ACL")
+                ));
+            }
         }
     }
 

@@ -1,8 +1,31 @@
-//! Compares the values of a topic's settings.
+//! Reads and compares the values of a topic's settings.
 
 use std::collections::BTreeSet;
 
+use chronik_client::setting_value;
 use chronik_model::IntoBTree;
+use chronik_model::config::{ConfigType, topic_key};
+
+use super::yaml::whole_number;
+
+/// A value of a file as brokers take it. The key decides, and not the quotes, because Helm's `quote` puts them around anything.
+pub(super) fn for_brokers(key: &str, text: String) -> String {
+    let kind = topic_key(key).map(|it| it.kind);
+    // Other brokers may have keys that are not known here.
+    if matches!(
+        kind,
+        None | Some(ConfigType::Short | ConfigType::Int | ConfigType::Long)
+    ) && text.parse::<i64>().is_err()
+        && let Some(number) = whole_number(&text)
+    {
+        return number.to_string();
+    }
+    match (kind, &*text.to_ascii_lowercase()) {
+        (Some(ConfigType::Boolean), "yes" | "y" | "on") => "true".to_owned(),
+        (Some(ConfigType::Boolean), "no" | "n" | "off") => "false".to_owned(),
+        _ => setting_value(key, text),
+    }
+}
 
 /// Whether two texts mean the same. Brokers describe a value as they have parsed it, such as `0.5` for `0.50`.
 pub(super) fn is_same(one: &str, other: &str) -> bool {

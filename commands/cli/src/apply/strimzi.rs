@@ -9,6 +9,7 @@ use chronik_model::IntoBTree;
 use chronik_model::spelling::resembles;
 
 use super::Kind;
+use super::mistakes::Mistakes;
 use super::wanted::{PasswordSource, Wanted, WantedUser, host};
 use super::yaml::Node;
 use crate::args::parse_non_empty;
@@ -24,54 +25,71 @@ const QUOTAS: [(&str, &str); 4] = [
 ];
 
 /// Adds resources of Kubernetes, or lists of them as `kubectl get` prints. Other kinds, and those of other clusters than the
-/// `chosen` one, are skipped.
-///
-/// # Errors
-/// The first mistake. Without a choice, resources of two clusters are one.
+/// `chosen` one, are skipped. Without a choice, resources of two clusters are a mistake.
 pub(super) fn read(
     documents: &[&Node],
     chosen: Option<&str>,
     wanted: &mut Wanted,
-) -> ClientResult<()> {
-    let mut resources = Vec::new();
-    for document in documents {
-        match document.get("kind")?.text()?.ends_with("List") {
-            true => resources.extend_from_slice(document.get("items")?.items()),
-            false => resources.push(Node::clone(document)),
-        }
-    }
+    mistakes: &mut Mistakes,
+) {
     let mut cluster = chosen.map(str::to_owned);
-    for resource in resources {
-        let kind = resource.get("kind")?;
-        let (at, kind) = (&kind.at, kind.text()?);
-        match [TOPIC, USER].into_iter().find(|it| resembles(kind, it)) {
-            Some(known) if known == kind => {}
-            Some(known) => return Err(at.error(format_args!("unknown kind {kind}: write {known}"))),
-            None => {
-                wanted.notes.push(format!("{at}: skipped the {kind}"));
+    for document in documents {
+        for resource in mistakes.note(resources(document)).unwrap_or_default() {
+            let Some(Some((kind, label, [metadata, spec]))) =
+                mistakes.note(parts(&resource, wanted))
+            else {
                 continue;
-            }
-        }
-        let [_, _, metadata, spec, _] =
-            resource.fields(["apiVersion", "kind", "metadata", "spec", "status"])?;
-        let label = metadata.get("labels")?.get("strimzi.io/cluster")?;
-        let other = label
-            .optional(parse_non_empty)?
-            .filter(|it| it != cluster.get_or_insert_with(|| it.clone()));
-        match other {
-            Some(_) if chosen.is_some() => {}
-            Some(other) => {
-                let first = cluster.unwrap_or_default();
-                return Err(label.at.error(format_args!("the resources are for the clusters {first} and {other}: choose one with --strimzi-cluster")));
-            }
-            None if kind == TOPIC => topic(&metadata, &spec, wanted)?,
-            None => user(&metadata, &spec, wanted)?,
+            };
+            let name = mistakes.note(label.optional(parse_non_empty)).flatten();
+            let read = match name.filter(|it| it != cluster.get_or_insert_with(|| it.clone())) {
+                Some(_) if chosen.is_some() => Ok(()),
+                Some(other) => {
+                    let first = cluster.unwrap_or_default();
+                    // Each further resource would repeat it.
+                    return mistakes.add(&label.at.error(format_args!("the resources are for the clusters {first} and {other}: choose one with --strimzi-cluster")));
+                }
+                None if kind == TOPIC => topic(&metadata, &spec, wanted, mistakes),
+                None => user(&metadata, &spec, wanted, mistakes),
+            };
+            mistakes.note(read);
         }
     }
-    Ok(())
 }
 
-fn topic(metadata: &Node, spec: &Node, wanted: &mut Wanted) -> ClientResult<()> {
+fn resources(document: &Node) -> ClientResult<Vec<Node>> {
+    Ok(match document.get("kind")?.text()?.ends_with("List") {
+        true => document.get("items")?.items().to_vec(),
+        false => vec![document.clone()],
+    })
+}
+
+/// The kind, the label of its cluster, and metadata and spec. `None` for a kind that is skipped.
+fn parts(
+    resource: &Node,
+    wanted: &mut Wanted,
+) -> ClientResult<Option<(&'static str, Node, [Node; 2])>> {
+    let kind = resource.get("kind")?;
+    let (at, kind) = (&kind.at, kind.text()?);
+    let known = match [TOPIC, USER].into_iter().find(|it| resembles(kind, it)) {
+        Some(known) if known == kind => known,
+        Some(known) => return Err(at.error(format_args!("unknown kind {kind}: write {known}"))),
+        None => {
+            wanted.notes.push(format!("{at}: skipped the {kind}"));
+            return Ok(None);
+        }
+    };
+    let [_, _, metadata, spec, _] =
+        resource.fields(["apiVersion", "kind", "metadata", "spec", "status"])?;
+    let label = metadata.get("labels")?.get("strimzi.io/cluster")?;
+    Ok(Some((known, label, [metadata, spec])))
+}
+
+fn topic(
+    metadata: &Node,
+    spec: &Node,
+    wanted: &mut Wanted,
+    mistakes: &mut Mistakes,
+) -> ClientResult<()> {
     wanted.kinds.insert(Kind::Topics);
     let [name, partitions, replicas, config] =
         spec.fields(["topicName", "partitions", "replicas", "config"])?;
@@ -83,10 +101,15 @@ fn topic(metadata: &Node, spec: &Node, wanted: &mut Wanted) -> ClientResult<()> 
     if skip_unmanaged(metadata, Kind::Topics, name.text()?, wanted)? {
         return Ok(());
     }
-    wanted.add_topic([name, partitions, replicas, config])
+    wanted.add_topic([name, partitions, replicas, config], mistakes)
 }
 
-fn user(metadata: &Node, spec: &Node, wanted: &mut Wanted) -> ClientResult<()> {
+fn user(
+    metadata: &Node,
+    spec: &Node,
+    wanted: &mut Wanted,
+    mistakes: &mut Mistakes,
+) -> ClientResult<()> {
     wanted.kinds.extend([Kind::Users, Kind::Acls, Kind::Quotas]);
     let [authentication, authorization, quotas, _] =
         spec.fields(["authentication", "authorization", "quotas", "template"])?;
@@ -119,25 +142,10 @@ fn user(metadata: &Node, spec: &Node, wanted: &mut Wanted) -> ClientResult<()> {
     }
     let [authorizer, rules] = authorization.fields(["type", "acls"])?;
     authorizer.optional(|it| (it == "simple").then_some(()).ok_or("expected simple"))?;
-    rules
-        .items()
-        .iter()
-        .try_for_each(|it| rule(&name, it, wanted))?;
-    let limits = quotas.fields(QUOTAS.map(|it| it.0))?;
-    let limits = Vec::from_iter(
-        QUOTAS
-            .iter()
-            .map(|it| it.1)
-            .zip(&limits)
-            .filter(|it| it.1.is_given()),
-    );
-    if !limits.is_empty() {
-        wanted.add_quota(
-            &quotas.at,
-            Entity([("user".to_owned(), Some(name.clone()))].into()),
-            &limits,
-        )?;
+    for it in rules.items() {
+        mistakes.note(rule(&name, it, wanted));
     }
+    mistakes.note(limits(&name, &quotas, wanted));
     let secret = password.get("valueFrom")?.get("secretKeyRef")?;
     let password = match password.is_given() {
         true => PasswordSource::Secret(
@@ -153,6 +161,25 @@ fn user(metadata: &Node, spec: &Node, wanted: &mut Wanted) -> ClientResult<()> {
             password,
         },
     )
+}
+
+fn limits(user: &str, quotas: &Node, wanted: &mut Wanted) -> ClientResult<()> {
+    let limits = quotas.fields(QUOTAS.map(|it| it.0))?;
+    let limits = Vec::from_iter(
+        QUOTAS
+            .iter()
+            .map(|it| it.1)
+            .zip(&limits)
+            .filter(|it| it.1.is_given()),
+    );
+    if !limits.is_empty() {
+        wanted.add_quota(
+            &quotas.at,
+            Entity([("user".to_owned(), Some(user.to_owned()))].into()),
+            &limits,
+        )?;
+    }
+    Ok(())
 }
 
 fn rule(user: &str, rule: &Node, wanted: &mut Wanted) -> ClientResult<()> {

@@ -4,19 +4,21 @@ use chronik_admin::acls::Acl;
 use chronik_admin::quotas::Entity;
 use chronik_model::rng::Rng;
 
-use super::settings::{is_same, may_delete_records};
-use super::{ApplyArgs, Current, Kind, Wanted, export, plan, yaml};
+use super::settings::{for_brokers, is_same, may_delete_records};
+use super::{ApplyArgs, Current, Kind, Mistakes, Wanted, export, plan, yaml};
 
 /// How many steps make `current` equal to the text, or the mistake.
 fn steps(text: &str, current: &Current) -> Result<usize, String> {
-    let wanted = yaml::parse("f", text).and_then(|it| Wanted::of(&it, None));
+    let mut mistakes = Mistakes::default();
+    let wanted = yaml::parse("f", text).and_then(|it| Wanted::of(&it, None, &mut mistakes));
     let plan = wanted.and_then(|it| {
         let args = ApplyArgs {
             delete_unlisted: it.kinds.iter().copied().collect(),
             ..ApplyArgs::default()
         };
-        plan::plan(&it, current, &args)
+        plan::plan(&it, current, &args, &mut mistakes)
     });
+    let plan = mistakes.check().and(plan);
     plan.map(|it| it.changes.len()).map_err(|it| it.to_string())
 }
 
@@ -107,6 +109,30 @@ fn a_mistake_names_its_line() {
         let error = steps(text, &Current::default()).unwrap_err();
         assert!(error.starts_with(expected), "{text}: {error}");
     }
+}
+
+#[test]
+fn values_are_read_as_kubernetes_reads_them() {
+    let check = |key: &str, texts: &str, expected: Option<&str>| {
+        for text in texts.split(' ') {
+            assert_eq!(for_brokers(key, text.to_owned()), expected.unwrap_or(text));
+        }
+    };
+    let week = "6.048e+08 6048E5 604800000.0 60480000000e-2 604_800_000 0x240c8400 7d";
+    check("retention.ms", week, Some("604800000"));
+    check("retention.ms", "-1.0 -1e0 -0b1", Some("-1"));
+    check(
+        "flush.ms",
+        "9.223372036854776e+18",
+        Some("9223372036854775807"),
+    );
+    check(
+        "retention.ms",
+        "1.5 1e-1 1e19 1e9999 . e5 1e .inf _1 0x",
+        None,
+    );
+    check("min.cleanable.dirty.ratio", "1.0", None);
+    check("preallocate", "Yes on", Some("true"));
 }
 
 #[test]

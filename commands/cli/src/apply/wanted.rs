@@ -10,6 +10,8 @@ use chronik_admin::words::Word;
 use chronik_client::{ClientError, ClientResult};
 use chronik_model::TopicName;
 
+use super::mistakes::Mistakes;
+use super::settings::for_brokers;
 use super::yaml::{Location, Node};
 use super::{Kind, strimzi};
 use crate::args::parse_non_empty;
@@ -62,19 +64,26 @@ pub(super) struct WantedQuota {
 }
 
 impl Wanted {
-    /// Reads documents of either format.
+    /// Reads documents of either format. What has a mistake is left out.
     ///
     /// # Errors
-    /// [`ClientError::Usage`] for the first mistake, and if they list nothing.
-    pub(super) fn of(documents: &[Node], strimzi_cluster: Option<&str>) -> ClientResult<Self> {
+    /// [`ClientError::Usage`] if they list nothing.
+    pub(super) fn of(
+        documents: &[Node],
+        strimzi_cluster: Option<&str>,
+        mistakes: &mut Mistakes,
+    ) -> ClientResult<Self> {
         let (mut wanted, mut resources) = (Self::default(), Vec::new());
         for document in documents {
-            match document.get("kind")?.is_given() || document.get("apiVersion")?.is_given() {
-                true => resources.push(document),
-                false => wanted.read(document)?,
+            let has = |key| document.get(key).is_ok_and(|it| it.is_given());
+            if has("kind") || has("apiVersion") {
+                resources.push(document);
+            } else {
+                let read = wanted.read(document, mistakes);
+                mistakes.note(read);
             }
         }
-        strimzi::read(&resources, strimzi_cluster, &mut wanted)?;
+        strimzi::read(&resources, strimzi_cluster, &mut wanted, mistakes);
         if wanted.kinds.is_empty() {
             let why =
                 "the files list no topics, users, acls or quotas. See an example with: export";
@@ -86,26 +95,23 @@ impl Wanted {
     pub(super) fn add_topic(
         &mut self,
         [name, partitions, replicas, config]: [Node; 4],
+        mistakes: &mut Mistakes,
     ) -> ClientResult<()> {
         let mut topic = WantedTopic {
             at: name.at.clone(),
-            partitions: partitions.optional(count)?.map(|it| (it, partitions.at)),
-            replicas: replicas.optional(count)?.map(|it| (it, replicas.at)),
+            partitions: counted(&partitions, mistakes),
+            replicas: counted(&replicas, mistakes),
             config: BTreeMap::new(),
         };
-        for entry in config.entries()? {
-            let value = match entry.is_given() {
-                true => entry
-                    .items()
-                    .iter()
-                    .map(Node::text)
-                    .collect::<ClientResult<Vec<_>>>()?
-                    .join(","),
-                false => entry.text()?.to_owned(),
+        for entry in mistakes.note(config.entries()).unwrap_or_default() {
+            let texts = match entry.is_given() {
+                true => entry.items().iter().map(Node::text).collect(),
+                false => entry.text().map(|it| vec![it]),
             };
-            topic
-                .config
-                .insert(entry.key.to_string(), (value, entry.at.clone()));
+            if let Some(texts) = mistakes.note(texts) {
+                let value = for_brokers(&entry.key, texts.join(","));
+                (topic.config).insert(entry.key.to_string(), (value, entry.at.clone()));
+            }
         }
         let earlier = self.topics.insert(name.required(TopicName::new)?, topic);
         once("topic", &name.at, earlier.map(|it| it.at))
@@ -156,7 +162,8 @@ impl Wanted {
         for (key, node) in values {
             quota.values.insert(
                 (*key).to_owned(),
-                node.required(|it| quotas::parse_value(key, it))?,
+                node.in_digits()
+                    .required(|it| quotas::parse_value(key, it))?,
             );
         }
         once(
@@ -168,21 +175,21 @@ impl Wanted {
         )
     }
 
-    fn read(&mut self, document: &Node) -> ClientResult<()> {
+    fn read(&mut self, document: &Node, mistakes: &mut Mistakes) -> ClientResult<()> {
         for (kind, section) in Kind::ALL
             .into_iter()
             .zip(document.fields(Kind::ALL.map(Kind::name))?)
         {
             self.kinds.extend(section.is_given().then_some(kind));
             for item in section.items() {
-                match kind {
-                    Kind::Topics => {
-                        self.add_topic(item.fields(["name", "partitions", "replicas", "config"])?)
-                    }
+                let read = match kind {
+                    Kind::Topics => (item.fields(["name", "partitions", "replicas", "config"]))
+                        .and_then(|it| self.add_topic(it, mistakes)),
                     Kind::Users => self.read_user(item),
                     Kind::Acls => self.read_acls(item),
                     Kind::Quotas => self.read_quota(item),
-                }?;
+                };
+                mistakes.note(read);
             }
         }
         Ok(())
@@ -216,7 +223,7 @@ impl Wanted {
                 let mechanism = MECHANISMS
                     .find(&entry.key)
                     .map_err(|why| entry.at.error(why))?;
-                mechanisms.insert(mechanism, entry.optional(iterations)?);
+                mechanisms.insert(mechanism, entry.in_digits().optional(iterations)?);
             }
         }
         let (at, mechanisms) = (name.at.clone(), listed.is_given().then_some(mechanisms));
@@ -316,6 +323,11 @@ fn once(what: &str, at: &Location, earlier: Option<Location>) -> ClientResult<()
     earlier.map_or(Ok(()), |it| {
         Err(at.error(format_args!("this {what} is also at {it}: list it once")))
     })
+}
+
+fn counted<T: TryFrom<u32>>(node: &Node, mistakes: &mut Mistakes) -> Option<(T, Location)> {
+    let number = mistakes.note(node.in_digits().optional(count))??;
+    Some((number, node.at.clone()))
 }
 
 fn count<T: TryFrom<u32>>(text: &str) -> Result<T, &'static str> {

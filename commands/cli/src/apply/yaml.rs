@@ -12,6 +12,8 @@ const MAX_DEPTH: usize = 32;
 const MAX_TREE_BYTES: usize = 256 << 20;
 /// About what a node takes beside its text.
 const NODE_BYTES: usize = 96;
+/// What Helm makes of `i64::MAX`, Kafka's word for no limit.
+const LARGEST_AS_FLOAT: i128 = 9_223_372_036_854_776_000;
 
 /// A line of a file, from 1.
 #[derive(Debug, Clone)]
@@ -71,6 +73,43 @@ pub(super) fn parse(file: &str, text: &str) -> ClientResult<Vec<Node>> {
     Ok(documents)
 }
 
+/// A whole number in any spelling that Kubernetes reads: `6.048e+08` as Helm prints it, `3.0`, `1_000` or `0x10`.
+pub(super) fn whole_number(text: &str) -> Option<i64> {
+    let (sign, unsigned) = match text.strip_prefix('-') {
+        Some(rest) => (-1, rest),
+        None => (1, text.strip_prefix('+').unwrap_or(text)),
+    };
+    if !unsigned.starts_with(|it: char| it.is_ascii_digit() || it == '.') {
+        return None;
+    }
+    let unsigned = unsigned.replace('_', "");
+    let size = match unsigned.split_at_checked(2) {
+        Some(("0x", digits)) => u64::from_str_radix(digits, 16).ok(),
+        Some(("0o", digits)) => u64::from_str_radix(digits, 8).ok(),
+        Some(("0b", digits)) => u64::from_str_radix(digits, 2).ok(),
+        _ => whole_decimal(&unsigned),
+    };
+    match sign * i128::from(size?) {
+        LARGEST_AS_FLOAT => Some(i64::MAX),
+        number => number.try_into().ok(),
+    }
+}
+
+/// Without a float, which would round it.
+fn whole_decimal(text: &str) -> Option<u64> {
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
+    let shift =
+        i32::from(exponent.parse::<i16>().ok()?) - i32::from(i16::try_from(fraction.len()).ok()?);
+    let scale = 10_u128.checked_pow(shift.unsigned_abs())?;
+    let number = match shift < 0 {
+        true => digits.is_multiple_of(scale).then_some(digits / scale),
+        false => digits.checked_mul(scale),
+    };
+    number?.try_into().ok()
+}
+
 impl Location {
     pub(super) fn error(&self, why: impl Display) -> ClientError {
         ClientError::Usage(plain(&format!("{self}: {why}")).into_owned())
@@ -116,6 +155,16 @@ impl Node {
         parse: impl Fn(&str) -> Result<T, E>,
     ) -> ClientResult<Option<T>> {
         self.is_given().then(|| self.required(parse)).transpose()
+    }
+
+    /// The same node, with a whole number in plain digits.
+    pub(super) fn in_digits(&self) -> Self {
+        let digits = self.text().ok().and_then(whole_number);
+        let content = digits.map(|it| Content::Text(it.to_string().into()));
+        Self {
+            content: content.unwrap_or_else(|| self.content.clone()),
+            ..self.clone()
+        }
     }
 
     /// The items of a list. A single one needs no list around it.

@@ -104,19 +104,27 @@ impl<'a> Work<'a> {
                     self.admin.assume_open(nodes);
                     return Ok(());
                 }
-                (true, false) => return self.admin.set_cordon(nodes, false),
+                (true, false) => {
+                    if let Some(risk) = self.admin.unaccepted_nodes() {
+                        self.progress.say(format!("warning: {risk}"));
+                    }
+                    return self.admin.set_cordon(nodes, false);
+                }
                 (false, _) if self.patience.is_some_and(|it| began.elapsed() >= it) => {
                     let what = format!("add {}", name_nodes(&absent));
                     let error = ClientError::cannot(what, "--timeout has passed before it served");
-                    return Err(
-                        error.advising(". Start it with a cluster file that lists a member")
-                    );
+                    let advice = self.admin.unaccepted_nodes();
+                    let advice = advice.as_deref();
+                    let advice =
+                        advice.unwrap_or("Start it with a cluster file that lists a member");
+                    return Err(error.advising(format!(". {advice}")));
                 }
                 (false, _) => self.progress.pause(|| {
-                    format!(
-                        "waiting for {}: a new node joins when its cluster file lists a member",
-                        name_nodes(&absent)
-                    )
+                    let why = self.admin.unaccepted_nodes();
+                    let why = why.as_deref();
+                    let why =
+                        why.unwrap_or("a new node joins when its cluster file lists a member");
+                    format!("waiting for {}: {why}", name_nodes(&absent))
                 }),
             }
         }

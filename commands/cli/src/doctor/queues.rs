@@ -124,3 +124,57 @@ fn of_oldest(group: &Group, position: &Position, age_ms: i64) -> Finding {
         "See who holds what with: chronik group describe GROUP --records",
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use chronik_admin::groups::Unfinished;
+    use chronik_status::Level::{self, Problem, Warning};
+
+    use super::*;
+
+    /// A change of a sound partition; and the level, words of the message and words of the advice.
+    type Row = (fn(&mut Unfinished), Level, &'static str, &'static str);
+
+    #[rustfmt::skip]
+    const STOPS: &[Row] = &[
+        (|_| (), Level::Ok, "has a lag of 0", ""),
+        (|it| it.oldest_age_ms = Some(OLD_MS), Warning, "the group has no members", "group describe"),
+        (|it| it.dead_letter_error = Some("no topic".into()), Problem, "no topic", "errors.deadletterqueue.topic.name"),
+        (|it| it.expired = 4, Warning, "has lost 4 records", "raise the retention"),
+    ];
+
+    #[test]
+    fn each_stop_of_a_queue_has_a_finding_that_says_what_to_do() {
+        for (change, level, message, advice) in STOPS {
+            let mut unfinished = Unfinished {
+                oldest_age_ms: None,
+                held: 0,
+                delayed: 0,
+                expired: 0,
+                dead_letters: 0,
+                dead_letter_error: None,
+                records: Vec::new(),
+            };
+            change(&mut unfinished);
+            let partitions = vec![Position {
+                topic: "t".to_owned(),
+                partition: 0,
+                committed: None,
+                end: None,
+                lag: None,
+                member: None,
+                client_id: None,
+                host: None,
+                unfinished: Some(unfinished),
+            }];
+            let group = Group {
+                partitions,
+                ..Group::default()
+            };
+            let last = of_group(&group).pop().unwrap();
+            assert_eq!(last.level, *level, "{last:?}");
+            assert!(last.message.contains(message), "{last:?}");
+            assert!(last.advice.unwrap_or_default().contains(advice));
+        }
+    }
+}

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use chronik_client::calls::{self, ConfigResource};
-use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate};
+use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate, parse_time_ms};
 use chronik_mirror::aside;
 use chronik_mirror::coordinator::Rules;
 use chronik_mirror::decision::Remedy;
@@ -23,7 +23,7 @@ use crate::error::CommandError::{self, Faulty, Usage};
 use crate::error::CommandResult;
 use crate::output::Output;
 use crate::transfer::cluster::Cluster;
-use crate::transfer::selection::{Selection, parse_age};
+use crate::transfer::selection::Selection;
 
 /// Arguments of `mirror create`.
 #[derive(Debug, Clone, Args)]
@@ -48,8 +48,8 @@ pub struct CreateArgs {
     /// Copy all ACLs and quotas, only the permissions on the mirrored topics, or none [default: all; with --topic: topics].
     #[arg(long, value_parser = parse_rules, value_name = "all|topics|none")]
     rules: Option<Rules>,
-    /// Leave out records that are older than this now (12h, 7d). Compacted topics are copied whole.
-    #[arg(long = "since", value_parser = parse_age, value_name = "AGE")]
+    /// Leave out records that are older than this (12h, 7d, 2026-03-01). Compacted topics are copied whole.
+    #[arg(long = "since", allow_hyphen_values = true, value_parser = parse_time_ms, value_name = "TIME")]
     since_ms: Option<i64>,
     /// Bytes per second that all nodes together fetch at most (500K, 50M, 1G).
     #[arg(long, value_parser = parse_rate, value_name = "BYTES")]

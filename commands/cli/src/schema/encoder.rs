@@ -59,6 +59,11 @@ impl EncodeArgs {
         self.key_schema.is_some()
     }
 
+    /// Whether keys or values have one.
+    pub(crate) const fn encodes(&self) -> bool {
+        self.schema.is_some() || self.encodes_keys()
+    }
+
     /// The encoders of keys and of values.
     pub(crate) fn encoders(
         &self,
@@ -66,7 +71,7 @@ impl EncodeArgs {
         client: &mut Client,
         globals: &GlobalArgs,
     ) -> ClientResult<[Option<Encoder>; 2]> {
-        if self.schema.is_none() && self.key_schema.is_none() {
+        if !self.encodes() {
             let why = "--registry needs --schema or --key-schema: without them the JSON is written as text";
             return match self.registry.registry {
                 Some(_) => Err(ClientError::Usage(why.to_owned())),

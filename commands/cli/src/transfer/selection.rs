@@ -1,6 +1,5 @@
-//! Arguments that select topics and times.
+//! Arguments that select topics.
 
-use chronik_client::now_ms;
 use chronik_mirror::document::{Names, matches};
 use clap::Args;
 
@@ -48,17 +47,4 @@ impl Selection {
         idle.map(|pattern| format!("--exclude {pattern} matches no topic"))
             .collect()
     }
-}
-
-/// The last millisecond that a time stands for.
-pub fn parse_time(text: &str) -> Result<i64, String> {
-    let span = chronik_search::parse_time(text, now_ms());
-    span.map(|it| *it.end()).map_err(|error| error.to_string())
-}
-
-/// The time in ms that lies so long ago.
-pub fn parse_age(text: &str) -> Result<i64, String> {
-    let is_plain = text.bytes().all(|it| it.is_ascii_alphanumeric());
-    let time = parse_time(&format!("now-{text}")).ok().filter(|_| is_plain);
-    time.ok_or_else(|| "expected a number and a unit: 90s, 10m, 12h, 30d, 4w".to_owned())
 }

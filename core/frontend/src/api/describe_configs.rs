@@ -8,10 +8,11 @@
 //! - A group need not exist, nor a subscription to client metrics (KIP-714).
 //! - Where documentation is asked for, it says which keys have no effect here.
 //! - A resource that is named twice is answered once.
-//! - The tagged field [`CONFIG_TAG`] asks when changes count, for the history, or for a dry run.
+//! - The tagged field [`CONFIG_TAG`] asks when changes count, for the history, for a dry run, or for risks.
 
 mod dry_run;
 mod history;
+mod risks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -68,6 +69,7 @@ pub(super) fn handle(
     let answer = match (question, first) {
         (Some(Question::Counts), Some(Ok(resource))) => Some(counts(context, &resource)),
         (Some(Question::History), _) => Some(history::of(context)),
+        (Some(Question::Risks(draft)), _) => Some(risks::of(context, draft.as_ref())),
         (Some(Question::DryRun(values)), Some(Ok(resource))) => {
             return dry_run::start(context, &resource, &values, reply);
         }

@@ -12,8 +12,10 @@ mod group_keys;
 mod key;
 mod layers;
 mod live;
+mod needs;
 mod process_keys;
 mod registry;
+mod risks;
 mod schemas;
 mod share;
 mod streams;
@@ -23,6 +25,7 @@ mod tiering;
 mod topic_config;
 mod topic_keys;
 mod validate;
+mod zookeeper;
 
 #[cfg(test)]
 mod kafka_tests;
@@ -45,8 +48,10 @@ pub use live::{
     MEMORY_IS_DERIVED, Overruled, check_live_values, is_one_for_a_cluster, max_request_bytes,
     overruled,
 };
+pub use needs::{unmet_need, unmet_need_of_broker};
 pub use process_keys::{process_key, process_keys};
 pub use registry::RegistrySettings;
+pub use risks::{Risk, risks};
 pub use schemas::{SchemaDecode, SchemaValidation, SubjectStrategy, ValidationLevel};
 pub use share::{DeadLetters, ShareConfig, ShareOffsetReset, ShareSettings};
 pub use streams::StreamsSettings;
@@ -58,4 +63,7 @@ pub use topic_keys::{topic_key, topic_keys};
 pub use validate::{
     ConfigError, UpdateScope, append_list, check_dynamic_update, check_topic_update, subtract_list,
     validate, validate_topic,
+};
+pub use zookeeper::{
+    STANDALONE_KEY, ZOOKEEPER_ADVICE, ZOOKEEPER_CONNECT, ZOOKEEPER_IS_IGNORED, misses_zookeeper,
 };

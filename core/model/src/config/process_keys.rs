@@ -41,6 +41,8 @@ config_keys! { PROCESS:
         "The bucket of tiered storage: s3://BUCKET/PREFIX, gs://, az://, or a directory that all nodes share. It must be the same on all nodes.";
     "chronik.removed.exit.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Ends the process of a node that was removed from its cluster. With false it stays up and ready without serving, for supervisors that would start it again.";
+    "chronik.standalone.enable" Boolean ["false"] ANY, ReadOnly Honoured
+        "Lets a new server start alone, although it has zookeeper.connect and its settings seem to be for one of several brokers.";
     "chronik.table.catalog.credential" Password [] ANY, ReadOnly Honoured
         "OAuth client of the outside catalog, as id:secret.";
     "chronik.table.catalog.oauth2.server.uri" String [] ANY, ReadOnly Honoured

@@ -422,6 +422,9 @@ impl<'a> Verdict<'a> {
         assert!(range.attempts > 0, "a running attempt is counted");
         if range.attempts >= self.config.delivery_count_limit {
             self.counters.exhausted += range.records();
+            if self.config.dead_letters.is_none() {
+                self.counters.discarded += range.records();
+            }
             self.give_up(range, DeadCause::Exhausted);
         } else {
             (range.state, range.changed) = (next, self.change);

@@ -79,6 +79,8 @@ pub struct Counters {
     pub timed_out: u64,
     /// Finished by `share.delivery.count.limit`.
     pub exhausted: u64,
+    /// Those of them whose group has no dead letters.
+    pub discarded: u64,
     /// Unfinished when the log start passed them.
     pub expired: u64,
     /// Written as dead letters.
@@ -94,6 +96,7 @@ impl std::ops::AddAssign for Counters {
         self.renewed += other.renewed;
         self.timed_out += other.timed_out;
         self.exhausted += other.exhausted;
+        self.discarded += other.discarded;
         self.expired += other.expired;
         self.dead += other.dead;
     }

@@ -6,7 +6,7 @@ use chronik_search::{Decoded, Hit, Logs, Part, Walk};
 use serde_json::{Map, Value};
 
 /// A key or value stays bytes if its JSON is longer.
-const DECODED_BYTES: usize = 256 << 10;
+pub(super) const DECODED_BYTES: usize = 256 << 10;
 
 pub(super) const DECODED: &[Field] = fields! {
     may "key_schema": Object(&[SCHEMA]), "As value_schema.";

@@ -9,7 +9,8 @@ use chronik_admin::groups::{
 use chronik_client::shape::Shape::{Integer, List, Object, Text, Word};
 use chronik_client::shape::{Described, Field};
 use chronik_client::{
-    Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_offset, parse_topic,
+    Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_offset, parse_timestamp_ms,
+    parse_topic,
 };
 use chronik_http::{Need, Problem};
 use chronik_model::PartitionIndex;
@@ -229,7 +230,11 @@ fn reset(call: &mut Call<'_>) -> Result<Value, Problem> {
             let offset = parsed(&offset.to_string(), "--to-offset <OFFSET>", parse_offset)?;
             ("to-offset", ResetTo::Offset(offset))
         }
-        ("timestamp", Some(time_ms)) => ("to-timestamp", ResetTo::Time(time_ms)),
+        ("timestamp", Some(time_ms)) => {
+            let option = "--to-timestamp <MILLISECONDS>";
+            let time_ms = parsed(&time_ms.to_string(), option, parse_timestamp_ms)?;
+            ("to-timestamp", ResetTo::Time(time_ms))
+        }
         ("shift", Some(by)) => ("shift-by", ResetTo::Shift(by)),
         _ => {
             let why = "offset, timestamp and shift need a value, and the others take none";

@@ -72,6 +72,12 @@ const FOUND: &[Field] = fields! {
     has "hints": List(&Text), "How to write the query if it was meant otherwise.";
     has "failures": List(&Text), "The first 10 partitions that could not be read, each with the reason.";
 };
+pub(super) const WRITTEN: &[Field] = fields! {
+    has "topic": Text, "Its topic.";
+    has "partition": Integer, "Its partition.";
+    has "base_offset": Integer, "Its offset.";
+    has "count": Integer, "Always 1.";
+};
 
 pub(crate) const WRITE: Route = Route {
     id: "write_record",
@@ -90,15 +96,7 @@ pub(crate) const WRITE: Route = Route {
         may "key_schema": Text, "The same for the key, with the subject TOPIC-key.";
         may "key_message": Text, "Its Protobuf message.";
     },
-    answer: &[
-        COMMAND,
-        fields! {
-            has "topic": Text, "Its topic.";
-            has "partition": Integer, "Its partition.";
-            has "base_offset": Integer, "Its offset.";
-            has "count": Integer, "Always 1.";
-        },
-    ],
+    answer: &[COMMAND, WRITTEN],
     handler: Some(write),
 };
 
@@ -169,12 +167,13 @@ fn write(call: &mut Call<'_>) -> Result<Value, Problem> {
         ..WriteOptions::default()
     };
     let mut bytes = |part| encoded(&mut call.client, input, &topic.name, part);
-    let record = NewRecord {
-        key: bytes(Part::Key)?.map(Into::into),
-        value: bytes(Part::Value)?.unwrap_or_default().into(),
-    };
+    let (key, value) = (bytes(Part::Key)?, bytes(Part::Value)?);
     let mut writer = Writer::new(&mut call.client, &topic.name, options)?;
-    writer.add(&record)?;
+    writer.add(&NewRecord {
+        key: key.as_deref(),
+        value: value.as_deref(),
+        ..NewRecord::default()
+    })?;
     Ok(merged([json!(writer.send_next()?), command.fields()]))
 }
 
@@ -215,8 +214,8 @@ fn search(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topics = [logs.learn_topic(topic)];
     let cursor = match input.word("next") {
         Some(token) => Cursor::from_token(&token, &topics).map_err(wrong)?,
-        None if is_oldest_first => begin(input, Order::OldestFirst, &topics)?,
-        None => begin(input, Order::NewestFirst, &topics)?,
+        None if is_oldest_first => begin(words(input), Order::OldestFirst, &topics)?,
+        None => begin(words(input), Order::NewestFirst, &topics)?,
     };
     let (found, walk) = fill(cursor, input, &mut logs, call.visit)?;
     let next = (!walk.coverage().is_complete()).then(|| walk.cursor().token());
@@ -230,7 +229,7 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?;
     let mut logs = ClusterLogs::new(&mut call.client, chronik_search_client::Route::Bootstrap);
     let topics = [logs.learn_topic(topic)];
-    let cursor = begin(&call.input, Order::NewestFirst, &topics)?;
+    let cursor = begin(words(&call.input), Order::NewestFirst, &topics)?;
     let indexes = (0..).map(PartitionIndex).take(topics[0].partitions);
     let known = indexes.zip(call.input.list("after"));
     let known = known.filter_map(|(index, end)| Some((index, Offset(end.as_i64()?))));
@@ -256,7 +255,7 @@ fn tail(call: &mut Call<'_>) -> Result<Value, Problem> {
     ]))
 }
 
-fn wrong(error: QueryError) -> Problem {
+pub(super) fn wrong(error: QueryError) -> Problem {
     Problem::new(400, error.0)
 }
 
@@ -265,13 +264,13 @@ fn words(input: &Input) -> &str {
     if words.is_empty() { "*" } else { words }
 }
 
-fn begin(input: &Input, order: Order, topics: &[Topic]) -> Result<Cursor, Problem> {
+pub(super) fn begin(words: &str, order: Order, topics: &[Topic]) -> Result<Cursor, Problem> {
     let syntax = Syntax {
         operator: Operator::And,
         fields: &["*"],
         now_ms: now_ms(),
     };
-    let (query, hints) = syntax.parse(words(input)).map_err(wrong)?;
+    let (query, hints) = syntax.parse(words).map_err(wrong)?;
     Ok(Cursor::new(query, order, topics).with_hints(hints))
 }
 

@@ -1,16 +1,16 @@
-//! Settings of topics, and the history of all settings.
+//! Settings of topics and nodes, and the history of all settings.
 
 use chronik_admin::configs::{
     self, Alteration, Altered, ConfigEntry, ConfigResource, HistoryEntry,
 };
 use chronik_admin::own_topics;
-use chronik_client::parse_topic;
 use chronik_client::shape::Shape::{Any, Flag, Integer, List, Table, Text};
 use chronik_client::shape::{Described, Field};
+use chronik_client::{parse_node, parse_topic};
 use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
-use crate::call::{COMMAND, Call, Change, Command, PAGE, PAGING, merged, parsed};
+use crate::call::{COMMAND, Call, Change, Command, PAGE, PAGING, WARNINGS, merged, parsed, warned};
 use crate::routes::{DRY_RUN, Route};
 
 const INTERNAL: &[Field] = fields! {
@@ -45,6 +45,14 @@ pub(crate) const GET: Route = Route {
     handler: Some(get),
 };
 
+pub(crate) const OF_NODE: Route = Route {
+    id: "get_node_config",
+    path: "/v1/nodes/{node}/config",
+    about: "The settings of a broker, without its secrets. Needs DescribeConfigs on the cluster.",
+    handler: Some(of_node),
+    ..GET
+};
+
 pub(crate) const CHANGE: Route = Route {
     id: "change_config",
     method: "PATCH",
@@ -56,7 +64,7 @@ pub(crate) const CHANGE: Route = Route {
         may "set": Table(&Text), "New values.";
         may "delete": List(&Text), "Keys that return to their default, in place of set.";
     },
-    answer: &[OUTCOME, COMMAND],
+    answer: &[OUTCOME, WARNINGS, COMMAND],
     handler: Some(change),
 };
 
@@ -88,7 +96,7 @@ pub(crate) const REVERT: Route = Route {
     body: fields! {
         may "force": Flag, "Set the old values also where a key has changed since.";
     },
-    answer: &[OUTCOME, COMMAND],
+    answer: &[OUTCOME, WARNINGS, COMMAND],
     handler: Some(revert),
 };
 
@@ -96,6 +104,17 @@ fn get(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = Command::new("config get").option("topic", call.input.word("topic"));
     let topic = topic(call)?;
     let items = configs::entries(&mut call.client, &topic, &[])?;
+    Ok(merged([json!({ "items": items }), command.fields()]))
+}
+
+fn of_node(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let command = Command::new("config get").option("broker", call.input.word("node"));
+    let node = parsed(call.input.text("node"), "--broker <ID>", parse_node)?;
+    if !call.console.is_live(node) {
+        let why = format!("no node {} is running in this cluster", node.0);
+        return Err(Problem::new(404, why));
+    }
+    let items = configs::of_broker(&mut call.client, node)?;
     Ok(merged([json!({ "items": items }), command.fields()]))
 }
 
@@ -162,7 +181,10 @@ fn alter(
     }
     let answer = match call.input.flag("dry_run") {
         true => alteration.dry_run(&mut call.client)?.to_json(),
-        false => json!({ "items": alteration.apply(&mut call.client)? }),
+        false => merged([
+            json!({ "items": alteration.apply(&mut call.client)? }),
+            warned(&alteration.warnings(&mut call.client)),
+        ]),
     };
     Ok(merged([answer, command.fields()]))
 }

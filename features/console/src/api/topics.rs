@@ -16,7 +16,9 @@ use serde_json::{Value, json};
 use super::figures::{Figures, HOUR, REVERSE, SILENT, TRAFFIC, TRAFFIC_NOW, sorted_page};
 use super::mirrored::{MIRRORED, mirrored};
 use crate::activity::Subject;
-use crate::call::{COMMAND, Call, Command, PAGE, PAGING, gone, merged, outcome, parsed};
+use crate::call::{
+    COMMAND, Call, Command, PAGE, PAGING, WARNINGS, gone, merged, outcome, parsed, warned,
+};
 use crate::routes::Route;
 
 const TOPIC: &[Field] = fields! {
@@ -51,6 +53,8 @@ pub(crate) const LIST: Route = Route {
         fields! {
             may "q": Text, "Only names that contain this, in any case.";
             may "internal": Flag, "Include internal topics.";
+            may "tiered": Flag, "Only those in tiered storage.";
+            may "mirror": Text, "Only those that this mirror fills.";
             may "sort": Word(&["topic", "partitions", "bytes", "records_in_per_s", "bytes_in_per_s", "bytes_out_per_s"]), "The order over all pages: by name, or the largest number first.";
         },
         REVERSE,
@@ -60,7 +64,7 @@ pub(crate) const LIST: Route = Route {
         PAGE,
         SILENT,
         fields! {
-            has "items": List(&Object(&[TOPIC, TRAFFIC_NOW])), "The topics.";
+            has "items": List(&Object(&[TOPIC, TIERED, TRAFFIC_NOW])), "The topics.";
         },
     ],
     handler: Some(list),
@@ -79,7 +83,7 @@ pub(crate) const CREATE: Route = Route {
         may "replicas": Integer, "Without it default.replication.factor.";
         may "config": Table(&Text), "Its settings.";
     },
-    answer: &[OUTCOME, COMMAND],
+    answer: &[OUTCOME, WARNINGS, COMMAND],
     handler: Some(create),
 };
 
@@ -132,6 +136,22 @@ pub(crate) const PARTITIONS: Route = Route {
     handler: Some(partitions),
 };
 
+pub(crate) const ADD_PARTITIONS: Route = Route {
+    id: "add_partitions",
+    method: "PATCH",
+    path: "/v1/topics/{topic}",
+    about: "Adds partitions. New records of a key may then go to another partition.",
+    need: Need::Change,
+    query: &[fields! {
+        may "internal": Flag, "Do so even to a topic that the cluster keeps for itself.";
+    }],
+    body: fields! {
+        has "partitions": Integer, "How many it is to have in all.";
+    },
+    answer: &[OUTCOME, COMMAND],
+    handler: Some(add_partitions),
+};
+
 fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
     let (part, internal) = (
         call.input.text("q").to_lowercase(),
@@ -142,11 +162,17 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
         (internal || !call.console.is_internal(it))
             && it.name.as_str().to_lowercase().contains(&part)
     });
+    if call.input.flag("tiered") {
+        all.retain(|it| call.console.heads(&it.name).is_some());
+    }
+    if let Some(name) = call.input.word("mirror") {
+        all.retain(|it| (call.console.mirrored(&it.name)).is_some_and(|by| by.mirror == name));
+    }
     if call.input.text("sort") == "partitions" {
         all.sort_by_key(|it| Reverse(it.partitions.len()));
     }
     let ask = |it: &[Topic]| Figures::ask(call.console, it.iter().map(subject).collect(), false);
-    let item = |it: &Topic| summary(call, it);
+    let item = |it: &Topic| merged([summary(call, it), tiered(call, it)]);
     Ok(sorted_page(&call.input, all, TRAFFIC, ask, item))
 }
 
@@ -163,9 +189,10 @@ fn create(call: &mut Call<'_>) -> Result<Value, Problem> {
         config: input.pairs("config", "--config <KEY=VALUE>")?,
     };
     let name = parsed(input.text("topic"), "<TOPIC>...", parse_topic)?;
-    let outcomes = topics::create(&mut call.client, &[name], &new)?;
+    let outcomes = topics::create(&mut call.client, std::slice::from_ref(&name), &new)?;
     Ok(merged([
         outcome("topic", "created", outcomes)?,
+        warned(&new.warnings(&mut call.client, &name)),
         command.fields(),
     ]))
 }
@@ -255,6 +282,26 @@ fn partitions(call: &mut Call<'_>) -> Result<Value, Problem> {
     };
     let items: Vec<_> = shown.iter().map(item).collect();
     Ok(merged([json!({ "items": items }), page]))
+}
+
+fn add_partitions(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let (name, internal) = (call.topic()?.name, call.input.flag("internal"));
+    if !internal {
+        own_topics::check_change(&name)?;
+    }
+    let command = Command::new("topic alter")
+        .option("partitions", call.input.word("partitions"))
+        .flag("internal", internal)
+        .on(&[name.as_str()]);
+    let total = count(
+        call.input.word("partitions"),
+        "--partitions <COUNT>",
+        i32::MAX,
+    )?;
+    let total = total.unwrap_or_default();
+    let outcomes = topics::add_partitions(&mut call.client, &[name], total, false)?;
+    let done = outcome("topic", &format!("{total} partitions"), outcomes)?;
+    Ok(merged([done, command.fields()]))
 }
 
 fn summary(call: &Call<'_>, topic: &Topic) -> Value {

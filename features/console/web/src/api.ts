@@ -27,7 +27,7 @@ export async function call<T>(method: string, path: string, body?: object, signa
   const headers: Record<string, string> = { "x-requested-with": "console" };
   if (login.authorization) headers["authorization"] = login.authorization;
   if (body) headers["content-type"] = "application/json";
-  const doubt = method === "GET" || /\/(tail|search|check)$|dry_run/.test(path) ? "" : ". The change may have been made";
+  const doubt = method === "GET" || /\/(tail|search|check)$|\/record\?|dry_run/.test(path) ? "" : ". The change may have been made";
   const noAnswer = new Problem(NO_ANSWER, `the node does not answer${doubt}`);
   let response: Response, text: string, answer;
   try {

@@ -4,7 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { Problem } from "./api";
 import { sentence } from "./format";
-import { CommandLine, Note, Shell } from "./parts";
+import { Cautions, CommandLine, Note, Shell } from "./parts";
 import type { Done, Forecast } from "./types";
 
 /** The text of each field, by its name. */
@@ -53,7 +53,7 @@ export function Dialog<P extends Done>(props: Props<P>) {
         if (edits.current === editsBefore) setPreview(answer);
       } else {
         const [text, done] = await props.submit(values);
-        tell(text, done.command);
+        tell(text, done.command, done.warnings);
         dialog.current?.close();
       }
     } catch (error) {
@@ -142,13 +142,16 @@ export function DeleteDialog(props: { kind: string; name: string; warning: strin
 
 /** What the dry run of a setting has found. */
 export const showForecast = (forecast: Forecast) => (
-  <Note tone={forecast.loses_records ? "warn" : "plain"}>
-    {forecast.lines.map((line) => (
-      <p>{line}</p>
-    ))}
-    {forecast.loses_records && <strong>Deleted records do not come back.</strong>}
-  </Note>
+  <>
+    <Note tone={forecast.loses_records ? "warn" : "plain"}>
+      {forecast.lines.map((line) => !forecast.warnings?.some((it) => line.endsWith(it)) && <p>{line}</p>)}
+      {forecast.loses_records && <strong>Deleted records do not come back.</strong>}
+    </Note>
+    <Cautions lines={forecast.warnings} />
+  </>
 );
+
+export const isRisky = (forecast: Forecast) => forecast.loses_records || !!forecast.warnings?.length;
 
 export const optionalNumber = (text: string) => (text === "" ? undefined : Number(text));
 

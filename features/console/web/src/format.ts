@@ -36,11 +36,22 @@ export function clock(ms: number): string {
   return [time.getHours(), time.getMinutes(), time.getSeconds()].map(two).join(":");
 }
 
-/** In the browser's zone. A time that the browser can not read stays as it is. */
+/** The browser's zone, such as Europe/Berlin. */
+export const ZONE = Intl.DateTimeFormat().resolvedOptions().timeZone;
+
+/** In the browser's zone, as an input of a time takes it. */
+export function localTime(ms: number): string {
+  const time = new Date(ms);
+  return `${time.getFullYear()}-${two(time.getMonth() + 1)}-${two(time.getDate())}T${clock(ms)}`;
+}
+
+/** The same with its offset, because commands take a time without one as UTC. A time that the browser can not read stays as it is. */
 export function moment(at: number | string): string {
   const time = new Date(at);
   if (Number.isNaN(time.getTime())) return String(at);
-  return `${time.getFullYear()}-${two(time.getMonth() + 1)}-${two(time.getDate())} ${clock(time.getTime())}`;
+  const ahead = -Math.round(time.getTimezoneOffset());
+  const offset = `${ahead < 0 ? "-" : "+"}${two(Math.floor(Math.abs(ahead) / 60))}:${two(Math.abs(ahead) % 60)}`;
+  return localTime(time.getTime()) + (ahead === 0 ? "Z" : offset);
 }
 
 /** Controls, and marks that have no width or change the direction. The joiners stay, because scripts and emoji need them. */

@@ -4,22 +4,27 @@ import { render } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { usePath } from "./address";
 import { call, login, NO_ANSWER, type Polled, type Problem, steps, usePoll } from "./api";
-import { clock, sentence } from "./format";
+import { clock, sentence, ZONE } from "./format";
 import { Acls } from "./pages/acls";
 import { ClientPage, Clients } from "./pages/clients";
 import { GroupPage } from "./pages/group";
 import { Groups } from "./pages/groups";
 import { History } from "./pages/history";
 import { Login } from "./pages/login";
+import { Mirrors } from "./pages/mirrors";
 import { Nodes } from "./pages/nodes";
 import { health, Overview } from "./pages/overview";
 import { Quotas } from "./pages/quotas";
+import { NodeSettings } from "./pages/settings";
 import { SubjectPage } from "./pages/subject";
 import { Subjects } from "./pages/subjects";
+import { Tables } from "./pages/tables";
+import { TieredStorage } from "./pages/tiers";
 import { TopicPage } from "./pages/topic";
 import { Topics } from "./pages/topics";
+import { Transactions } from "./pages/transactions";
 import { Users } from "./pages/users";
-import { Badge, CommandLine, Note, Shell, Title } from "./parts";
+import { Badge, Cautions, CommandLine, Note, Shell, Title } from "./parts";
 import type { Session, Status } from "./types";
 
 /** Path, name and icon. */
@@ -28,8 +33,12 @@ const SECTIONS = [
   ["topics", "Topics", "M3 5h14M3 10h14M3 15h8"],
   ["schemas", "Schemas", "M7.5 3C5 3 5.5 5 5.5 7S5 10 3 10c2 0 2.5 1 2.5 3s-.5 4 2 4m5-14c2.5 0 2 2 2 4s.5 3 2.5 3c-2 0-2.5 1-2.5 3s.5 4-2 4"],
   ["groups", "Groups", "M7 9a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5zm-5 7a5 4 0 0 1 10 0m2-7a2.5 2.5 0 0 0 0-5m1 8.5c2 .5 3 2 3 3.5"],
+  ["transactions", "Transactions", "M3 7h13l-3-3m4 9H4l3 3"],
   ["clients", "Clients", "M3 4h14v9H3zm4 13h6m-3-4v4"],
   ["nodes", "Nodes", "M3 3h14v6H3zm0 8h14v6H3zm3-5h.1M6 14h.1"],
+  ["mirrors", "Mirrors", "M7 7h10v10H7zm6 0V3H3v10h4"],
+  ["tiers", "Tiered storage", "M10 3l7 4-7 4-7-4zm-7 9l7 4 7-4"],
+  ["tables", "Tables", "M3 4h14v12H3zm0 4h14M8 4v12"],
   ["access", "Access", "M4 9h12v8H4zm3 0V6a3 3 0 0 1 6 0v3"],
   ["history", "History", "M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14zm0-11v4l3 2"],
 ] as const;
@@ -45,7 +54,7 @@ function App() {
   const [session, setSession] = useState<Session>({ no_records: null, no_changes: null });
   const [refusal, setRefusal] = useState<Problem>();
   const [user, setUser] = useState("");
-  const [told, setTold] = useState<[string, string?]>();
+  const [told, setTold] = useState<[string, string?, string[]?]>();
   login.onRefused = setRefusal;
   // Any other failure comes again on the page, which has the place for it.
   useEffect(() => void call<Session>("GET", "session").then(setSession, () => {}), [user]);
@@ -78,6 +87,7 @@ function App() {
         </nav>
         <div class="foot">
           {status.data && <span class="dim">Seen from node {status.data.answered_by}</span>}
+          <span class="dim">Times in {ZONE}</span>
           {user && <button onClick={() => location.reload()}>Log out {user}</button>}
           <Theme />
           <a href="docs">API</a>
@@ -91,6 +101,7 @@ function App() {
             <div class="toast">
               <div class="stack">
                 {told[0]}
+                <Cautions lines={told[2]} />
                 {told[1] && <CommandLine text={told[1]} />}
               </div>
               <button onClick={() => setTold(undefined)}>Dismiss</button>
@@ -104,11 +115,15 @@ function App() {
 
 function Content({ path: [section, name, tab], status }: { path: string[]; status: Polled<Status> }) {
   if (section === "") return <Overview status={status} />;
-  if (section === "topics") return name ? <TopicPage key={name} name={name} tab={tab ?? ""} /> : <Topics />;
+  if (section === "topics") return name ? <TopicPage key={name} name={name} tab={tab ?? ""} status={status.data} /> : <Topics />;
   if (section === "schemas") return name ? <SubjectPage key={name} name={name} version={tab ?? ""} /> : <Subjects />;
   if (section === "groups") return name !== undefined ? <GroupPage key={name} name={name} /> : <Groups />;
   if (section === "clients") return name ? <ClientPage key={name} instance={name} /> : <Clients />;
-  if (section === "nodes") return <Nodes status={status} />;
+  if (section === "transactions") return <Transactions status={status} />;
+  if (section === "nodes") return name ? <NodeSettings key={name} id={name} /> : <Nodes status={status} />;
+  if (section === "mirrors") return <Mirrors status={status} />;
+  if (section === "tiers") return <TieredStorage status={status} />;
+  if (section === "tables") return <Tables status={status} />;
   if (section === "access") return name === "acls" ? <Acls /> : name === "quotas" ? <Quotas /> : <Users />;
   if (section === "history") return <History />;
   return <Title text="There is no such page" />;

@@ -4,7 +4,7 @@ import { type ComponentChildren, createContext } from "preact";
 import { useContext, useEffect, useRef } from "preact/hooks";
 import { NO_ANSWER, type Polled } from "./api";
 import { number, sentence, visible } from "./format";
-import type { Session, Verdict } from "./types";
+import type { Session, Status, Verdict } from "./types";
 
 export const PAGE_ITEMS = 50;
 
@@ -12,8 +12,8 @@ export type Tone = "good" | "warn" | "bad" | "plain";
 
 export const Shell = createContext({
   session: { no_records: null, no_changes: null } as Session,
-  /** Says what was done, and the command that does the same. */
-  tell: (_text: string, _command?: string) => {},
+  /** Says what was done, the command that does the same, and what the node warns of. */
+  tell: (_text: string, _command?: string, _warnings?: string[]) => {},
 });
 
 /** The heading of a page. It takes the focus after a link, so that a screen reader says where that has led. */
@@ -54,6 +54,14 @@ export const Lines = ({ lines }: { lines: string[] }) =>
         <li>{it}</li>
       ))}
     </ul>
+  );
+
+/** What the node warns of in its answer. */
+export const Cautions = ({ lines = [] }: { lines?: string[] }) =>
+  lines.length === 0 ? null : (
+    <Note tone="warn">
+      <Lines lines={lines} />
+    </Note>
   );
 
 export const Card = ({ title, children }: { title: string; children: ComponentChildren }) => (
@@ -101,6 +109,9 @@ export const Missing = ({ nodes }: { nodes: number[] }) =>
       The figures leave out node {nodes.join(" and node ")}, which {nodes.length === 1 ? "does" : "do"} not answer.
     </Note>
   );
+
+/** For a page that is made of the nodes' reports. */
+export const Unreported = ({ status }: { status: Status }) => <Missing nodes={status.nodes.filter((it) => !it.report).map((it) => it.id)} />;
 
 /** A column has a name, a cell for each row, maybe a class, and maybe the API's word for its order. */
 export type Column<T> = [string, (row: T) => ComponentChildren, string?, string?];

@@ -12,6 +12,13 @@ export interface Page<T> {
 
 export interface Done {
   command: string;
+  warnings?: string[];
+}
+
+export interface Written extends Done {
+  topic: string;
+  partition: number;
+  base_offset: number;
 }
 
 export interface Verdict {
@@ -38,7 +45,7 @@ export interface NodeStatus {
   ready: Verdict;
   healed: Verdict;
   safe_to_stop: Verdict;
-  report: { version: string; uptime_ms: number; remote?: Remote } | null;
+  report: { version: string; at_ms: number; uptime_ms: number; remote?: Remote; tables?: TableStatus[] } | null;
 }
 
 export interface Remote {
@@ -53,6 +60,34 @@ export interface Remote {
   failure: string | null;
   gaps: unknown[];
   held_back: unknown[];
+}
+
+export interface MirrorStatus {
+  name: string;
+  /** How many are in each state. */
+  partitions: Record<string, number>;
+  lag_offsets: number;
+  lag_ms: number | null;
+  offsets_age_ms: number | null;
+  missed_offsets: number;
+  obstacle: string | null;
+}
+
+export interface TableStatus extends Record<"lag_offsets" | "complete_at_ms" | "rows" | "files" | "bytes" | "rejected_records" | "missed_offsets", number> {
+  topic: string;
+  location: string;
+  trouble: { is_stopped: boolean; reason: string; advice: string } | null;
+  upkeep_failure: string | null;
+}
+
+export interface Transaction {
+  transactional_id: string;
+  state: string;
+  producer_id: number;
+  producer_epoch: number;
+  timeout_ms: number;
+  started: string | null;
+  partitions: string[];
 }
 
 export interface Status {
@@ -70,6 +105,7 @@ export interface Status {
     time_left_ms: number | null;
     blocked_by: Verdict["blocked_by"];
   }[];
+  mirrors?: MirrorStatus[];
   hanging_transactions: { topic: string; partition: number; since_ms: number; abort: string }[];
   elections: {
     at_ms: number;
@@ -113,6 +149,7 @@ export interface Topic {
   replicas: number;
   under_replicated: number;
   leaderless: number;
+  bucket: Bucket | null;
   now: Traffic | null;
 }
 
@@ -231,12 +268,15 @@ export interface Schema extends Version, Done {
   referenced_by: VersionName[];
 }
 
-export interface Difference extends Done, Record<"lines" | "backward" | "forward" | "warnings", string[]> {
+export interface Difference extends Done, Record<"lines" | "backward" | "forward", string[]> {
+  warnings: string[];
   old: number;
   new: number;
 }
 
-export interface Checked extends Done, Record<"reasons" | "warnings", string[]> {
+export interface Checked extends Done {
+  reasons: string[];
+  warnings: string[];
   compatible: boolean;
   latest: number | null;
 }

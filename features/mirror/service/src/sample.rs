@@ -9,6 +9,9 @@ use chronik_mirror::progress::{State, Summaries};
 use chronik_model::mirror::Phase;
 use chronik_node::ClusterView;
 
+/// Limits the size of a report.
+const OBSTACLE_CHARACTERS: usize = 400;
+
 /// Adds what the copiers have last said, and what the documents count.
 pub(crate) fn add(sample: &mut StoreSample, view: &ClusterView, summaries: &Summaries) {
     for (mirror, _) in view.image.mirrors() {
@@ -41,8 +44,12 @@ pub(crate) fn add(sample: &mut StoreSample, view: &ClusterView, summaries: &Summ
 /// This node's share of each mirror.
 pub(crate) fn statuses(view: &ClusterView, summaries: &Summaries) -> Vec<MirrorStatus> {
     let status = |(name, _): (&String, _)| {
-        let summary = summaries.get(name);
+        let (summary, document) = (summaries.get(name), own::document(view, name));
+        let state = document.as_ref().map(|(_, it)| &it.state);
+        let obstacle = state.and_then(|it| it.obstacle());
         let mut status = MirrorStatus {
+            late_records: state.map_or(0, |it| it.late_records()),
+            obstacle: obstacle.map(|it| format!("{it:.OBSTACLE_CHARACTERS$}")),
             name: name.clone(),
             offsets_age_ms: summary
                 .and_then(|it| it.offsets_age_ms)
@@ -56,6 +63,10 @@ pub(crate) fn statuses(view: &ClusterView, summaries: &Summaries) -> Vec<MirrorS
             status.lag_offsets = status
                 .lag_offsets
                 .saturating_add(it.lag_offsets.unsigned_abs());
+            status.partitions_at_risk += u64::from(it.at_risk);
+            let (missed, aside) = (it.counts.missed_offsets, it.counts.aside_records);
+            status.missed_offsets = status.missed_offsets.saturating_add(missed.unsigned_abs());
+            status.aside_records = status.aside_records.saturating_add(aside.unsigned_abs());
             status.lag_ms = status.lag_ms.max(Some(it.lag_ms.unsigned_abs()));
         }
         status

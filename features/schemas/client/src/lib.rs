@@ -3,6 +3,7 @@
 mod decoder;
 mod difference;
 mod encoder;
+mod line;
 mod outside;
 mod subjects;
 mod versions;
@@ -24,6 +25,7 @@ pub use chronik_search::{Decoded, Part};
 pub use decoder::{Decode, Decoder};
 pub use difference::Difference;
 pub use encoder::{Encoder, Wanted, parse_id};
+pub use line::record_line;
 pub use outside::Outside;
 pub use subjects::{Created, DeletedVersions, Setting, Verdict, VersionSummary};
 pub use versions::{

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use std::ops::{Bound, RangeInclusive};
 
 use chronik_model::PartitionIndex;
+use chronik_model::calendar::date;
 use chronik_schema::MAX_DEPTH;
 use chronik_schema::json::RawJson;
 use regex::bytes::Regex;
@@ -16,7 +17,6 @@ use crate::number::{compare, without_trailing_zeros};
 use crate::query::{
     Clause, Field, Limit, MAX_CLAUSES, MAX_PHRASE_WORDS, Position, Query, QueryError, Test,
 };
-use crate::time::date;
 use crate::words::{folded, has_phrase, may_hide_ascii, words};
 
 /// A needle of this length is rare enough.

@@ -102,6 +102,7 @@ impl Writers {
         }
         let status = |(id, it): (&TopicId, &Running)| TableStatus {
             retention_ms: retention_ms(view.topic_config(*id)),
+            wanted_lag_ms: Some(view.topic_config(*id).table.lag_ms),
             ..lock(&it.status).clone()
         };
         lock(&self.running).iter().map(status).collect()

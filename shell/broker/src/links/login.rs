@@ -15,6 +15,7 @@ use chronik_security::authorizer::{Authorizer, Resource, Subject};
 use chronik_security::sasl::{Credentials, Entropy, KeySet};
 use mio::net::TcpStream;
 
+use super::Callers;
 use crate::event_loop::output::Output;
 use crate::hub::Hub;
 use crate::logins::{audit, seed};
@@ -207,6 +208,7 @@ impl Listening {
                 .decide(acls, who, ClusterAction, Resource::CLUSTER)
                 .is_allowed()
         });
+        Callers::note(&self.hub, principal, is_allowed);
         let refusal =
             || format!("{principal} lacks ClusterAction: if it is a node, add it to super.users");
         is_allowed.then_some(()).ok_or_else(refusal)

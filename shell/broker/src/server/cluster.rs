@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-use chronik_node::{Message, Peers, Quorum};
+use chronik_model::Principal;
+use chronik_node::{Message, Peers, Quorum, Roles};
 use chronik_runtime::waiting::Notice;
 use chronik_security::authorizer::Authorizer;
 use chronik_settings::{Place, ServerConfig};
@@ -16,7 +17,7 @@ use crate::hub::Hub;
 use crate::links::control::{self, Control};
 use crate::links::fetcher;
 use crate::links::login::LinkLogins;
-use crate::links::{LinkThreads, Links, NodeRights};
+use crate::links::{Callers, LinkThreads, Links, NodeRights};
 
 /// Lets other nodes in, and starts to talk to them. `first` is what the quorum wanted when it was opened.
 pub(super) fn start(
@@ -32,6 +33,9 @@ pub(super) fn start(
     let authorizer = Authorizer::of(&config.static_broker).map(Arc::new);
     if let Some(own) = &config.logins.brokers {
         hub.logins.brokers.get_or_init(|| own.clone());
+    }
+    if authorizer.is_some() {
+        hub.callers.get_or_init(|| callers(hub, config));
     }
     let links = |machine, sockets, place| {
         let logins = match place == Place::Quorum {
@@ -71,6 +75,14 @@ pub(super) fn start(
     spawn("apply", move || control::apply(&hub, messages))?;
     let control = Control::new(control, quorum, first, to_apply, notice);
     spawn("control", move || control.run()).map(drop)
+}
+
+fn callers(hub: &Hub, config: &ServerConfig) -> Callers {
+    let user = config.logins.quorum.as_ref().and_then(|it| it.0.user());
+    let certified = || hub.tls.loaded().own_principal(Place::Quorum);
+    let own = user.map(Principal::user).or_else(certified);
+    let may_vote = (config.cluster.as_ref()).is_some_and(|it| it.roles != Roles::Broker);
+    Callers::new(own.unwrap_or(Principal::ANONYMOUS), may_vote)
 }
 
 /// An ephemeral node says that it is ready only when it knows all others: a test counts the brokers at once.

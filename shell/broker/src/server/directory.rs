@@ -193,6 +193,9 @@ fn create_meta(
     path: &Path,
 ) -> Result<MetaProperties, Failure> {
     refuse_orphans(disk, path)?;
+    if let Some(refusal) = &config.first_start_refusal {
+        return Err(Failure::new(Failure::CONFIG, refusal));
+    }
     let total = total_bytes(path).map_err(|error| disk_failure(&error))?;
     let (journal_files, journal_file_bytes) = size_ring(total, config.limits.journal_bytes);
     let cluster_id = match config.first_cluster_id() {

@@ -10,9 +10,12 @@ use chronik_admin::configs::entries;
 use chronik_admin::groups::TopicSelection;
 use chronik_admin::topics::tiers;
 use chronik_client::calls::{self, ConfigResource, Election, PartitionName};
-use chronik_client::{Client, ClientError, ClientResult, IfMissing, OrRefused, Retry, Target};
+use chronik_client::{
+    Client, ClientError, ClientResult, IfMissing, OrRefused, Retry, Target, plain,
+};
 use chronik_model::tier::Head;
 use chronik_model::{ErrorCode, IntoBTree, NodeId};
+use chronik_status::examine_rights;
 
 use super::layout::{Layout, Node, Place, Placed};
 use super::plan::Moves;
@@ -99,6 +102,16 @@ impl<'a> Admin<'a> {
             }
         }
         sizes
+    }
+
+    /// What `doctor` says of nodes that `super.users` lacks, as far as the cluster tells at the first attempt.
+    pub(super) fn unaccepted_nodes(&mut self) -> Option<String> {
+        let findings = examine_rights(&self.client.status().ok()??);
+        let lines = findings.into_iter().map(|it| {
+            let line = format!("{}. {}", it.message, it.advice.unwrap_or_default());
+            plain(&line).into_owned()
+        });
+        lines.reduce(|all, next| format!("{all} {next}"))
     }
 
     /// Those of the partitions that have records in the bucket, as far as the cluster tells at the first attempt.

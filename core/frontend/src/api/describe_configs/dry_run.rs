@@ -103,18 +103,11 @@ impl<'a> Proposal<'a> {
             ConfigResource::Subscription(name) => view.image.subscription(name),
         };
         let current = current.unwrap_or(NONE);
-        let mut altered = current.clone();
-        for (key, value) in values {
-            match value {
-                Some(value) => altered.insert(key.clone(), value.clone()),
-                None => altered.remove(key),
-            };
-        }
         Some(Self {
             view,
             resource,
             current,
-            altered,
+            altered: altered(current, values),
         })
     }
 
@@ -233,6 +226,18 @@ impl<'a> Proposal<'a> {
             }
         }
     }
+}
+
+/// The overrides of a resource after a change.
+pub(super) fn altered(current: &ConfigMap, values: &Values) -> ConfigMap {
+    let mut altered = current.clone();
+    for (key, value) in values {
+        match value {
+            Some(value) => altered.insert(key.clone(), value.clone()),
+            None => altered.remove(key),
+        };
+    }
+    altered
 }
 
 /// The retention of a topic, in whichever tier it works.

@@ -2,7 +2,7 @@ import { useState } from "preact/hooks";
 import { call, url, usePoll } from "../api";
 import { Chart } from "../chart";
 import { DeleteDialog, Dialog, Field, optionalNumber, type Values } from "../dialog";
-import { count, duration, NONE, number } from "../format";
+import { count, duration, NONE, number, ZONE } from "../format";
 import { Action, Card, type Column, Loaded, Missing, Note, Pager, Table, Title } from "../parts";
 import type { Done, GroupDetail, Moves } from "../types";
 import { GroupState } from "./groups";
@@ -144,7 +144,7 @@ function ResetDialog({ name, group, onClose }: { name: string; group?: GroupDeta
         </Field>
       </div>
       {to === "timestamp" && (
-        <Field name="Time" hint="in your zone">
+        <Field name="Time" hint={`in ${ZONE}`}>
           <input name="value" type="datetime-local" step="1" required />
         </Field>
       )}

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { call, url, usePoll } from "../api";
-import { Dialog, showForecast } from "../dialog";
+import { Dialog, isRisky, showForecast } from "../dialog";
 import { moment } from "../format";
 import { Action, Loaded, Pager, Table, Title } from "../parts";
 import type { Change, Forecast, Page } from "../types";
@@ -25,7 +25,7 @@ export function History() {
               empty="No setting has been changed."
               columns={[
                 ["Change", (it) => it.change],
-                ["Time", (it) => moment(it.time), "wrap"],
+                ["Time", (it) => moment(it.time).split(/(?=T)/).map((half) => <span class="whole">{half}</span>)],
                 ["By", (it) => it.user, "user"],
                 ["Of", (it) => it.resource, "wrap"],
                 ["Key", (it) => it.key.split(/(?=\.)/).map((word) => [word, <wbr />]), "mono name"],
@@ -51,7 +51,7 @@ export function History() {
           title={`Revert change ${chosen.change}`}
           verb="Revert"
           preview={{ ask: () => revert(chosen, "?dry_run=true"), show: showForecast }}
-          isDangerous={(it) => it.loses_records}
+          isDangerous={isRisky}
           submit={async () => [`Reverted change ${chosen.change}.`, await revert(chosen, "")]}
           onClose={() => {
             choose(undefined);

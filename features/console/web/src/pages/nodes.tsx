@@ -54,6 +54,14 @@ export const Nodes = ({ status }: { status: Polled<Status> }) => (
                 ["Up", (it) => duration(it.report && it.report.uptime_ms / 1000), "number"],
                 ["Version", (it) => it.report?.version ?? NONE],
                 ["Healthy", (it) => <Answer verdict={it.healed} />],
+                [
+                  "",
+                  (it) => (
+                    <a href={`#/nodes/${it.id}`} aria-label={`Settings of node ${it.id}`}>
+                      Settings
+                    </a>
+                  ),
+                ],
               ]}
             />
           </Card>

@@ -1,9 +1,11 @@
 import { type Polled, usePoll } from "../api";
 import { TrafficCharts } from "../chart";
-import { count, duration, moment, NONE, rate, sentence, size } from "../format";
-import { Answer, Card, CommandLine, Loaded, Missing, Table, Title, type Tone } from "../parts";
-import type { Activity, Remote, Status } from "../types";
+import { count, duration, NONE, rate, sentence, size } from "../format";
+import { Answer, Card, Loaded, Missing, Table, Title, type Tone } from "../parts";
+import type { Activity, Status } from "../types";
 import { State } from "./nodes";
+import { Tiers } from "./tiers";
+import { Hanging } from "./transactions";
 
 const MOST_DAYS = 3650;
 
@@ -45,20 +47,8 @@ export function Overview({ status }: { status: Polled<Status> }) {
           />
         </Card>
       )}
-      {status.data && <Tiers status={status.data} />}
-      {!!status.data?.hanging_transactions.length && (
-        <Card title="Hanging transactions">
-          <Table
-            name="Hanging transactions"
-            rows={status.data.hanging_transactions}
-            columns={[
-              ["Partition", (it) => `${it.topic}-${it.partition}`, "name"],
-              ["Open since", (it) => moment(it.since_ms), "time"],
-              ["Abort with", (it) => <CommandLine text={it.abort} />],
-            ]}
-          />
-        </Card>
-      )}
+      {status.data && <Tiers title="Tiered storage" status={status.data} />}
+      {status.data && <Hanging status={status.data} />}
       {!!status.data?.work.length && (
         <Card title="Under way">
           <Table
@@ -99,37 +89,6 @@ function Health({ status }: { status: Status }) {
       )}
     </section>
   );
-}
-
-function Tiers({ status }: { status: Status }) {
-  const rows = status.nodes.flatMap(({ id, report }) => (report?.remote ? [{ id, ...report.remote }] : []));
-  if (!rows.some((it) => it.catalog !== null || trouble(it))) return null;
-  return (
-    <Card title="Tiered storage">
-      <Table
-        name="Tiered storage"
-        rows={rows}
-        columns={[
-          ["Node", (it) => it.id],
-          ["In object storage", (it) => size(it.bucket_bytes), "number"],
-          ["On the disk", (it) => size(it.local_bytes), "number"],
-          ["Waiting", (it) => size(it.waiting_bytes), "number"],
-          ["Lag", (it) => duration(it.lag_ms / 1000), "number"],
-          ["Full in", (it) => duration(it.full_in_ms && it.full_in_ms / 1000), "number"],
-          ["Trouble", (it) => trouble(it) ?? NONE],
-        ]}
-      />
-    </Card>
-  );
-}
-
-function trouble(of: Remote): string | null {
-  const more = '"chronik doctor" says more.';
-  if (!of.has_bucket) return "It has no bucket.";
-  if (of.is_stopped) return `Uploads are stopped. ${more}`;
-  if (of.gaps.length) return `A partition has a gap. ${more}`;
-  if (of.failure) return sentence(of.failure);
-  return of.held_back.length ? `An open transaction holds uploads back. ${more}` : null;
 }
 
 function Disk({ of }: { of?: Activity["nodes"][number] }) {

@@ -7,6 +7,7 @@ import { language, moment, number, size, visible, visibleLines } from "../format
 import { indented, isJson } from "../json";
 import { CommandLine, Note } from "../parts";
 import type { KafkaRecord, Named, SchemaName, VersionName } from "../types";
+import { RecordActions } from "./resend";
 import { VersionLink } from "./subject";
 
 const LINE_CHARACTERS = 240;
@@ -90,6 +91,7 @@ function Detail({ record }: { record: KafkaRecord }) {
   const { topic, partition, offset } = record;
   return (
     <div class="detail">
+      <RecordActions record={record} />
       <dl>
         <dt>Time</dt>
         <dd>{record.timestamp}</dd>
@@ -115,7 +117,7 @@ function Detail({ record }: { record: KafkaRecord }) {
       {record.value_error && <Note tone="warn">The value stays bytes: {record.value_error}.</Note>}
       {value.whole && form !== "Decoded" && (
         <Note tone="plain">
-          The value has {size(value.whole)}, and this is its beginning. To get all of it:
+          The value has {size(value.whole)}, and this is its beginning. To get all of it, download the record, or run:
           <CommandLine text={`chronik consume -p ${partition} --offset ${offset} -n 1 -f value ${record.value_schema ? "--decode " : ""}-- ${topic}`} />
         </Note>
       )}

@@ -4,7 +4,7 @@ import { useContext, useEffect, useRef, useState } from "preact/hooks";
 import { parameters, setParameters } from "../address";
 import { call, repeat, url } from "../api";
 import { Field } from "../dialog";
-import { count, moment, number, sentence } from "../format";
+import { count, localTime, number, sentence, ZONE } from "../format";
 import { CommandLine, Note, Shell } from "../parts";
 import type { Found, KafkaRecord } from "../types";
 import { RecordList } from "./record";
@@ -170,8 +170,8 @@ function Fields({ mode, q, partition }: { mode: Mode; q: string; partition: stri
   }
   if (mode === "time") {
     return (
-      <Field name="Time" hint="in your zone">
-        <input name="q" defaultValue={q && moment(Number(q))} type="datetime-local" step="1" required />
+      <Field name="Time" hint={`in ${ZONE}`}>
+        <input name="q" defaultValue={q && localTime(Number(q))} type="datetime-local" step="1" required />
       </Field>
     );
   }

@@ -1,11 +1,13 @@
 import { useState } from "preact/hooks";
-import { call, url, usePoll } from "../api";
-import { Dialog, Field, showForecast, type Values } from "../dialog";
+import { call, type Polled, SORTED_MS, url, usePoll } from "../api";
+import { Dialog, Field, isRisky, showForecast, type Values } from "../dialog";
 import { meaning, NONE } from "../format";
-import { Action, Badge, Check, Filter, Loaded, Table } from "../parts";
-import type { Forecast, Setting } from "../types";
+import { Action, Badge, Check, type Column, CommandLine, Filter, Loaded, Table, Title } from "../parts";
+import type { Done, Forecast, Setting } from "../types";
 
-const isOwn = (setting: Setting) => setting.source === "topic";
+type Listed = Done & { items: Setting[] };
+
+const isOwn = (setting: Setting) => setting.source === "topic" || setting.source === "broker";
 
 export const Value = ({ name, value }: { name: string; value: string | null }) => (
   <>
@@ -14,37 +16,17 @@ export const Value = ({ name, value }: { name: string; value: string | null }) =
 );
 
 export function Settings({ name }: { name: string }) {
-  const settings = usePoll<{ items: Setting[] }>(url`topics/${name}/config`);
-  const [part, setPart] = useState("");
+  const settings = usePoll<Listed>(url`topics/${name}/config`);
   const [edited, edit] = useState<Setting>();
+  const button = (it: Setting) =>
+    !it.read_only && (
+      <Action label={`Change ${it.key}`} onClick={() => edit(it)}>
+        Change
+      </Action>
+    );
   return (
-    <div class="card">
-      <Filter name="Filter settings" onChange={setPart} />
-      <Loaded polled={settings}>
-        {({ items }) => (
-          <Table
-            name="Settings"
-            rows={items.filter((it) => it.key.includes(part.toLowerCase()))}
-            empty="No key has that in its name."
-            columns={[
-              ["Key", (it) => it.key, "mono"],
-              ["Value", (it) => <Value name={it.key} value={it.value} />, "name"],
-              ["Set by", (it) => (isOwn(it) ? <Badge tone="good">this topic</Badge> : <span class="dim">{it.source}</span>)],
-              ["A change takes effect", (it) => it.counts ?? NONE, "dim"],
-              [
-                "",
-                (it) =>
-                  !it.read_only && (
-                    <Action label={`Change ${it.key}`} onClick={() => edit(it)}>
-                      Change
-                    </Action>
-                  ),
-                "number",
-              ],
-            ]}
-          />
-        )}
-      </Loaded>
+    <>
+      <SettingsCard settings={settings} more={[["", button, "number"]]} />
       {edited && (
         <ChangeDialog
           name={name}
@@ -55,6 +37,48 @@ export function Settings({ name }: { name: string }) {
           }}
         />
       )}
+    </>
+  );
+}
+
+export function NodeSettings({ id }: { id: string }) {
+  const settings = usePoll<Listed>(url`nodes/${id}/config`, undefined, SORTED_MS);
+  return (
+    <>
+      <Title text={`Settings of node ${id}`} above={["Nodes", "#/nodes"]} />
+      <SettingsCard settings={settings} more={[]} />
+    </>
+  );
+}
+
+function SettingsCard({ settings, more }: { settings: Polled<Listed>; more: Column<Setting>[] }) {
+  const [part, setPart] = useState("");
+  const [hidesDefaults, setHidesDefaults] = useState(false);
+  return (
+    <div class="card">
+      <div class="row">
+        <Filter name="Filter settings" onChange={setPart} />
+        <Check name="Hide defaults" onChange={setHidesDefaults} />
+      </div>
+      <Loaded polled={settings}>
+        {({ items, command }) => (
+          <>
+            <Table
+              name="Settings"
+              rows={items.filter((it) => it.key.includes(part.toLowerCase()) && !(hidesDefaults && it.source === "default"))}
+              empty={part ? "No key has that in its name." : "Every key has its default."}
+              columns={[
+                ["Key", (it) => it.key, "mono"],
+                ["Value", (it) => <Value name={it.key} value={it.value} />, "name"],
+                ["Set by", (it) => (isOwn(it) ? <Badge tone="good">this {it.source}</Badge> : <span class="dim time">{it.source}</span>)],
+                ["A change takes effect", (it) => it.counts ?? NONE, "dim"],
+                ...more,
+              ]}
+            />
+            <CommandLine text={command} />
+          </>
+        )}
+      </Loaded>
     </div>
   );
 }
@@ -70,7 +94,7 @@ function ChangeDialog({ name, setting, onClose }: { name: string; setting: Setti
       title={`Change ${setting.key} of ${name}`}
       verb="Apply"
       preview={{ ask: (values) => send(values, "?dry_run=true"), show: showForecast }}
-      isDangerous={(it) => it.loses_records}
+      isDangerous={isRisky}
       submit={async (values) => [`Changed ${setting.key} of ${name}.`, await send(values, "")]}
       onClose={onClose}
     >

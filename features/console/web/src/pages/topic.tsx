@@ -1,13 +1,14 @@
 import { useState } from "preact/hooks";
 import { call, url, usePoll } from "../api";
 import { TrafficCharts } from "../chart";
-import { DeleteDialog } from "../dialog";
+import { DeleteDialog, Dialog, Field } from "../dialog";
 import { count, duration, moment, NONE, number, size } from "../format";
 import { Action, Badge, Check, Loaded, Missing, Pager, Table, Title } from "../parts";
-import type { Bucket, Done, Figures, Mirror, Page, Partition, Topic, Traffic } from "../types";
+import type { Done, Figures, Mirror, Page, Partition, Status, Topic, Traffic } from "../types";
 import { TopicGroups } from "./groups";
 import { Records } from "./records";
 import { Settings } from "./settings";
+import { TableOf } from "./tables";
 import { Sync } from "./topics";
 import { WriteDialog } from "./write";
 
@@ -18,11 +19,12 @@ const TABS = [
   ["settings", "Settings", Settings],
 ] as const;
 
-export function TopicPage({ name, tab }: { name: string; tab: string }) {
-  const topic = usePoll<Topic & Figures<Traffic> & { mirror: Mirror | null; bucket: Bucket | null }>(url`topics/${name}`);
+export function TopicPage({ name, tab, status }: { name: string; tab: string; status?: Status }) {
+  const topic = usePoll<Topic & Figures<Traffic> & { mirror: Mirror | null }>(url`topics/${name}`);
   const [isWriting, setWriting] = useState(false);
+  const [grown, setGrown] = useState<Topic>();
   // The topic as it was when the dialog opened. Another one may get its name meanwhile.
-  const [doomed, setDoomed] = useState<Topic & { bucket: Bucket | null }>();
+  const [doomed, setDoomed] = useState<Topic>();
   const [, , Tab] = TABS.find(([path]) => path === tab) ?? TABS[0];
 
   async function remove(id: string) {
@@ -39,6 +41,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
             <Action kind="primary" onClick={() => setWriting(true)}>
               Write a record
             </Action>
+            <Action onClick={() => setGrown(topic.data)}>Add partitions</Action>
             <Action onClick={() => setDoomed(topic.data)}>Delete topic</Action>
           </>
         )}
@@ -56,6 +59,7 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
                 {data.bucket.uploaded_ms !== null && ` Last upload: ${moment(data.bucket.uploaded_ms)}.`}
               </p>
             )}
+            {status && <TableOf topic={name} status={status} />}
             <Missing nodes={data.not_answered} />
             <TrafficCharts of={data} />
             <nav class="tabs" aria-label="Topic">
@@ -70,6 +74,15 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
         )}
       </Loaded>
       {isWriting && <WriteDialog name={name} onClose={() => setWriting(false)} />}
+      {grown && (
+        <GrowDialog
+          topic={grown}
+          onClose={() => {
+            setGrown(undefined);
+            topic.reload();
+          }}
+        />
+      )}
       {doomed && (
         <DeleteDialog
           kind="topic"
@@ -82,6 +95,23 @@ export function TopicPage({ name, tab }: { name: string; tab: string }) {
     </>
   );
 }
+
+const GrowDialog = ({ topic: { topic, partitions }, onClose }: { topic: Topic; onClose: () => void }) => (
+  <Dialog
+    title={`Add partitions to ${topic}`}
+    verb="Add"
+    onClose={onClose}
+    submit={async (values) => {
+      const all = Number(values("partitions"));
+      return [`Topic ${topic} has ${count(all, "partition")} now.`, await call<Done>("PATCH", url`topics/${topic}`, { partitions: all })];
+    }}
+  >
+    <p>New records of a key may then go to another partition, and be read before its older ones. Partitions can not be removed again.</p>
+    <Field name="Partitions in all" hint={`now ${number(partitions)}`}>
+      <input name="partitions" type="number" min={partitions + 1} defaultValue={String(partitions + 1)} required />
+    </Field>
+  </Dialog>
+);
 
 function Mirrored({ by }: { by: Mirror }) {
   const isBehind = by.lag_offsets != null && (by.state !== "copying" || by.lag_offsets > 0);

@@ -13,13 +13,13 @@ export function Sync({ topic }: { topic: Topic }) {
 }
 
 export function Topics() {
-  const [{ q, internal, sort, reverse, start }, change] = listView({ q: "", internal: false, sort: "topic", reverse: false });
+  const [{ q, internal, mirror, sort, reverse, start }, change] = listView({ q: "", internal: false, mirror: "", sort: "topic", reverse: false });
   const [isCreating, setCreating] = useState(false);
-  const path = url`topics?q=${q}&internal=${internal}&sort=${sort}&reverse=${reverse}&start=${start}`;
+  const path = url`topics?q=${q}&internal=${internal}&sort=${sort}&reverse=${reverse}&start=${start}` + (mirror && url`&mirror=${mirror}`);
   const topics = usePoll<Page<Topic> & { not_answered: number[] }>(path, undefined, sort === "topic" ? REFRESH_MS : SORTED_MS);
   return (
     <>
-      <Title text="Topics">
+      <Title text={mirror ? `Topics of mirror ${mirror}` : "Topics"} above={mirror ? ["Mirrors", "#/mirrors"] : undefined}>
         <Filter name="Filter topics" text={q} onChange={(q) => change({ q })} />
         <Check name="Internal" isOn={internal} onChange={(internal) => change({ internal })} />
         <Action kind="primary" onClick={() => setCreating(true)}>

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import { call, type Polled, url, useRare } from "../api";
 import { assignments, Dialog, Field, optionalNumber } from "../dialog";
 import { language } from "../format";
-import type { Done, Schema, Subject } from "../types";
+import type { Schema, Subject, Written } from "../types";
 
 export function WriteDialog({ name, onClose }: { name: string; onClose: () => void }) {
   const keys = useRare<Subject>(url`subjects/${name}-key`);
@@ -18,7 +18,7 @@ export function WriteDialog({ name, onClose }: { name: string; onClose: () => vo
       submit={async (form) => {
         const given = (field: string) => form(field) || undefined;
         const key = given("key");
-        const done = await call<Done & { partition: number; base_offset: number }>("POST", url`topics/${name}/records`, {
+        const done = await call<Written>("POST", url`topics/${name}/records`, {
           key,
           value: form("value"),
           headers: assignments(form("headers")),

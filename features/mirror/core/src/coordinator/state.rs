@@ -238,6 +238,13 @@ impl State {
         self.opened.values().map(|it| it.records).sum()
     }
 
+    /// The first reason why a topic is not copied, or not written back.
+    #[must_use]
+    pub fn obstacle(&self) -> Option<&String> {
+        let mut subjects = ["topics", super::write_back::SUBJECT].into_iter();
+        subjects.find_map(|it| self.notes.get(it)?.first())
+    }
+
     /// What the status says beside its figures.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {

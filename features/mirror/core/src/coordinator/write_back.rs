@@ -261,7 +261,7 @@ fn notes(round: &Round) -> Vec<String> {
         .collect()
 }
 
-const SUBJECT: &str = "write back";
+pub(super) const SUBJECT: &str = "write back";
 /// Between rounds that have reached the ends. A round with a gap is an entry of the metadata.
 const PAUSE: Duration = Duration::from_millis(250);
 const OFFSETS_PERIOD: Duration = Duration::from_secs(2);

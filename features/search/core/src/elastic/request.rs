@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use chronik_model::calendar::unit_ms;
 use serde_json::{Value, json};
 
 use super::clauses;
@@ -10,7 +11,6 @@ use super::page::{MAX_HITS, Paging, USUAL_COUNT};
 use crate::cursor::{Cursor, Order};
 use crate::hint::Hints;
 use crate::query::{Query, QueryError};
-use crate::time::unit_ms;
 
 /// What `_search` is asked.
 #[derive(Debug)]

@@ -1,0 +1,86 @@
+//! What an export lacks. Without a word of it, the file would pass for the whole cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_admin::acls::{self, Selection};
+use chronik_admin::{configs, topics};
+use chronik_client::{Client, ClientResult};
+use chronik_model::config::topic_key;
+use chronik_model::{ErrorCode, IntoBTree, TopicName};
+
+use super::current::Current;
+use super::settings::is_same;
+use crate::report::count;
+
+/// Only a permission on all topics covers this name.
+const UNLISTED_TOPIC: &str = "0-chronik-export-checks-its-permissions";
+/// Topics that one request asks about.
+const AT_ONCE: usize = 1_000;
+const MOST_NAMED: usize = 10;
+/// Kafka's default of `flush.messages`, which no broker's file has to set.
+const NEVER_FLUSH: (&str, &str) = ("flush.messages", "9223372036854775807");
+
+/// Whether there may be topics that the client does not see. Brokers leave them out of a list without a word, so it asks by name.
+///
+/// # Errors
+/// Those of [`Client::call`].
+pub(super) fn may_lack_topics(client: &mut Client) -> ClientResult<bool> {
+    let unlisted = TopicName::new(UNLISTED_TOPIC).expect("the name is valid");
+    if topics::is_any_hidden(client, &[unlisted])? {
+        return Ok(true);
+    }
+    // An ACL can take away what all others have. A prefix covers itself.
+    let acls = acls::list(client, &Selection::default()).unwrap_or_default();
+    let of_topics = acls.iter().filter(|it| it.resource_type == "topic");
+    let names = of_topics.filter_map(|it| TopicName::new(&it.name).ok());
+    for some in Vec::from_iter(names.into_btree::<BTreeSet<_>>()).chunks(AT_ONCE) {
+        if topics::is_any_hidden(client, some)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Names the values that topics have from these brokers, and would not have from others. It goes by the values, because brokers
+/// call one a default if it was set in another unit, as with `log.retention.hours`.
+pub(super) fn inherited(current: &Current) -> Option<String> {
+    let mut topics = BTreeMap::<_, usize>::new();
+    for (key, value) in current.topics.values().flat_map(|it| &it.config.inherited) {
+        let default = topic_key(key).and_then(|it| it.default);
+        if default.is_some_and(|it| !is_same(it, value)) && (&**key, &**value) != NEVER_FLUSH {
+            *topics.entry((key, value)).or_default() += 1;
+        }
+    }
+    let values = topics
+        .into_iter()
+        .map(|((key, value), topics)| format!("{key}={value} ({})", count(topics, "topic")));
+    let values = Vec::from_iter(values).join(", ");
+    (!values.is_empty()).then(|| {
+        format!(
+            "the export lacks what topics inherit from the brokers: {values}. Give another cluster the same defaults before you apply it there, or add them to the file"
+        )
+    })
+}
+
+/// Names the groups and subscriptions with settings of their own, for which a file has no section.
+pub(super) fn other_settings(client: &mut Client) -> Vec<String> {
+    let all = match configs::resources(client) {
+        Ok(all) => all,
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+            return vec![
+                "the export lacks the settings of groups, and you may not list them".into(),
+            ];
+        }
+        // Older brokers list none.
+        Err(_) => return Vec::new(),
+    };
+    let notes = all.chunk_by(|a, b| a.0 == b.0).map(|same| {
+        let mut names = Vec::from_iter(same.iter().take(MOST_NAMED).map(|it| it.1.as_str()));
+        names.extend((same.len() > MOST_NAMED).then_some("and more"));
+        let (kind, names) = (same[0].0, names.join(", "));
+        format!(
+            "the export lacks the {kind} settings of {names}. See them with: config get --{kind} NAME --changed"
+        )
+    });
+    notes.collect()
+}

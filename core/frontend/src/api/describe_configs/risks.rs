@@ -1,0 +1,118 @@
+//! Which promises the settings take away, as this broker sees them: now, or after a change.
+
+use std::collections::BTreeMap;
+
+use chronik_controller::ConfigMap;
+use chronik_messages::Exposure;
+use chronik_model::NodeId;
+use chronik_model::config::{
+    Layers, Risk, TopicConfig, ZOOKEEPER_ADVICE, ZOOKEEPER_IS_IGNORED, misses_zookeeper, risks,
+    unmet_need,
+};
+use chronik_model::rights::Operation::DescribeConfigs;
+use chronik_security::authorizer;
+use chronik_status::config::{Answer, Caution, Draft, Resource};
+
+use crate::api::Context;
+
+pub(super) fn of(context: &Context<'_>, draft: Option<&Draft>) -> Answer {
+    Answer::Risks {
+        broker: context.view.node_id.0,
+        cautions: draft.map_or_else(|| of_cluster(context), |it| of_draft(context, it)),
+    }
+}
+
+fn of_cluster(context: &Context<'_>) -> Vec<Caution> {
+    let view = context.view;
+    if !context.has(DescribeConfigs, authorizer::Resource::CLUSTER) {
+        return vec![Caution {
+            message: "you may not read the settings, so they were not checked".to_owned(),
+            advice: "Authenticate as a principal with DescribeConfigs on the cluster.".to_owned(),
+        }];
+    }
+    let mut exposure = Exposure::of_defaults(view, &view.layers());
+    for topic in view.image.topics() {
+        let risks = view.risks_of(topic, view.topic_config(topic.id));
+        // The status names each partition that can not spare a node.
+        let risks = risks.filter(|it| *it != Risk::NoFailover);
+        exposure.add(visible(context, topic.name.as_str()), risks);
+    }
+    let mut cautions = exposure.cautions(|_| true);
+    if view.image.members().is_none() && misses_zookeeper(&view.static_broker) {
+        cautions.push(Caution {
+            message: ZOOKEEPER_IS_IGNORED.to_owned(),
+            advice: ZOOKEEPER_ADVICE.to_owned(),
+        });
+    }
+    cautions
+}
+
+fn of_draft(context: &Context<'_>, draft: &Draft) -> Vec<Caution> {
+    let exposure = match &draft.resource {
+        Resource::Topic(name) => of_topic(context, name, draft),
+        Resource::Broker(node) => of_broker(context, node.map(NodeId), draft),
+        Resource::Group(_) | Resource::Subscription(_) => None,
+    };
+    let is_whole = draft.is_new || draft.replicas.is_some();
+    let is_wanted = |risk: Risk| is_whole || draft.values.keys().any(|it| risk.concerns(it));
+    let mut cautions = exposure.unwrap_or_default().cautions(is_wanted);
+    cautions.extend(draft.values.iter().filter_map(|(key, value)| {
+        let advice = unmet_need(key, value.as_ref()?)?;
+        Some(Caution {
+            message: format!("{key} has no effect: {advice}"),
+            advice: String::new(),
+        })
+    }));
+    cautions
+}
+
+fn of_topic(context: &Context<'_>, name: &str, draft: &Draft) -> Option<Exposure> {
+    let (view, name) = (context.view, visible(context, name)?);
+    let topic = view.image.topic_by_name(name).filter(|_| !draft.is_new);
+    let own = altered(topic.map(|it| &it.configs), draft);
+    let config = TopicConfig::resolve(&own, &view.layers());
+    let mut exposure = Exposure::default();
+    if let Some(topic) = topic.filter(|_| draft.replicas.is_none()) {
+        exposure.add(Some(name), view.risks_of(topic, &config));
+    } else {
+        let replicas = draft.replicas.unwrap_or_else(|| view.default_replicas());
+        exposure.add(Some(name), risks(&config, replicas, view.broker_count()));
+    }
+    Some(exposure)
+}
+
+fn of_broker(context: &Context<'_>, node: Option<NodeId>, draft: &Draft) -> Option<Exposure> {
+    let view = context.view;
+    if node.is_some_and(|it| it != view.node_id)
+        || !context.has(DescribeConfigs, authorizer::Resource::CLUSTER)
+    {
+        return None;
+    }
+    let values = altered(view.image.broker_configs(node), draft);
+    let layers = match node {
+        Some(_) => Layers {
+            dynamic_broker: &values,
+            ..view.layers()
+        },
+        // A value of this broker alone must not hide what the change does to the others.
+        None => Layers {
+            dynamic_default: &values,
+            ..Layers::of_static(&view.static_broker)
+        },
+    };
+    let mut exposure = Exposure::of_defaults(view, &layers);
+    for topic in view.image.topics() {
+        let risks = view.risks_of(topic, &TopicConfig::resolve(&topic.configs, &layers));
+        exposure.add(visible(context, topic.name.as_str()), risks);
+    }
+    Some(exposure)
+}
+
+fn visible<'a>(context: &Context<'_>, topic: &'a str) -> Option<&'a str> {
+    let resource = authorizer::Resource::topic(topic);
+    context.has(DescribeConfigs, resource).then_some(topic)
+}
+
+fn altered(current: Option<&ConfigMap>, draft: &Draft) -> ConfigMap {
+    super::dry_run::altered(current.unwrap_or(&BTreeMap::new()), &draft.values)
+}
