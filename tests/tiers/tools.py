@@ -131,7 +131,7 @@ def dev_bench(shell: Shell) -> None:
 
 
 def release_programs(shell: Shell) -> None:
-    """The server as `cargo run --release` builds it, the reference server and the load generator."""
+    """The server as `cargo build --release` builds it, the reference server and the load generator."""
     for chosen in ((*ALL_BUT_BENCH, "--bin=chronik-server", "--bin=chronik-reference"), BENCH):
         shell.run("cargo", "build", "--locked", "--release", *chosen)
 
