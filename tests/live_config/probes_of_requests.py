@@ -50,9 +50,11 @@ def answers_get_smaller(lab: Lab, key: str, value: int):
     for _ in range(10):
         lab.write(topic, bytes(100_000))
     wait_until("all records in one answer", EFFECT_S, lambda: len(lab.read(topic)) > 1_000_000)
+    limit = lambda: scrape(lab.node)["chronik_memory_limit_bytes"]
+    before = limit()
     lab.set({key: value})
     assert 0 < len(lab.read(topic)) < 600_000
-    assert scrape(lab.node)["chronik_memory_limit_bytes"] == (value if "memory" in key else 96 * MIB)
+    assert limit() == (value if "memory" in key else before)
 
 
 @probe("max.incremental.fetch.session.cache.slots")

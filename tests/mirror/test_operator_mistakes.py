@@ -63,6 +63,8 @@ def test_a_promotion_says_that_it_outlives_its_command(here: Side, source: Side,
 
 
 def test_a_failover_says_that_a_living_source_still_takes_records(here: Side, source: Side, topic: str) -> None:
+    # The topic for late records has to fit this limit.
+    here.run("config", "set", "--broker-default", f"socket.request.max.bytes={8 << 20}")
     assert "The source is not fenced" in here.run("mirror", "failover", topic, "--accept-data-loss")
     source.write(topic, "late")
     becomes("the late record", lambda: here.values(f"{topic}.aside"), ["late"])

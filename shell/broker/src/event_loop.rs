@@ -41,7 +41,6 @@ use chronik_node::{
 };
 use chronik_runtime::freeze::Role;
 use chronik_runtime::log;
-use chronik_runtime::repeats::RepeatLimit;
 use mio::event::Event;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token};
@@ -59,8 +58,6 @@ const FIRST_LISTENER: usize = usize::MAX / 2;
 const READ_BYTES: usize = 64 << 10;
 /// What was read of several connections is handed over together.
 const SCRATCH_BYTES: usize = 2 * READ_BYTES;
-/// The same trouble of connections is logged once in this time.
-const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The loop's place among the others, and the limits of its connections.
 #[derive(Debug)]
@@ -122,7 +119,6 @@ pub(crate) struct EventLoop {
     last_turn: Mono,
     /// When the turn before this one began.
     last_begin: Mono,
-    repeats: RepeatLimit<String>,
     /// The server stops: no request is read, and those in flight are still answered.
     draining: bool,
     stopped: bool,
@@ -167,7 +163,6 @@ impl EventLoop {
             accept_again: None,
             last_turn: now,
             last_begin: now,
-            repeats: RepeatLimit::new(REPEAT_INTERVAL),
             draining: false,
             stopped: false,
         }
@@ -364,8 +359,7 @@ impl EventLoop {
 
     /// One line per kind of trouble, however many connections have it: it names the first of them.
     fn log_close(&mut self, client: Option<String>, reason: String) {
-        let now = std::time::Instant::now();
-        if let Some(suppressed) = self.repeats.admit(reason.clone(), now) {
+        if let Some(suppressed) = self.hub.admit_trouble(reason.clone()) {
             log!(INFO, client, %reason, suppressed, "connection closed");
         }
     }
@@ -378,7 +372,7 @@ impl EventLoop {
                 let (client, client_id, reason) =
                     (it.host.as_str(), it.client_id.as_str(), it.reason.as_str());
                 let kind = format!("{client} {reason}");
-                if let Some(suppressed) = self.repeats.admit(kind, std::time::Instant::now()) {
+                if let Some(suppressed) = self.hub.admit_trouble(kind) {
                     log!(
                         WARN,
                         client,

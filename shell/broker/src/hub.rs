@@ -21,6 +21,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::{Duration, Instant};
 
 use chronik_disk::pool::DiskPool;
 use chronik_http::Service;
@@ -34,6 +35,7 @@ use chronik_node::{
 use chronik_ports::tls::TlsStore;
 use chronik_runtime::clock::Clock;
 use chronik_runtime::log;
+use chronik_runtime::repeats::RepeatLimit;
 use chronik_runtime::sync::{lock, try_lock};
 use chronik_status::{RaftReport, Stillness};
 use chronik_storage::journal::JournalStart;
@@ -46,6 +48,9 @@ use crate::logins::LoginHandle;
 use crate::remote::RemoteHandle;
 use crate::seat::Services;
 pub(crate) use lock_order::assert_no_shard_is_held;
+
+/// The same trouble of connections is logged once in this time.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// What other threads hand to an event loop.
 #[derive(Debug)]
@@ -131,6 +136,8 @@ pub(crate) struct Hub {
     registered: AtomicBool,
     /// What to tell the operator, once this node was removed from its cluster and stays up.
     pub(crate) removal: OnceLock<String>,
+    /// Of the connections of all event loops. No other lock is taken under it.
+    troubles: Mutex<RepeatLimit<String>>,
     events: Sender<HubEvent>,
 }
 
@@ -206,6 +213,7 @@ impl Hub {
             largest_request: AtomicU64::new(0),
             registered: AtomicBool::new(false),
             removal: OnceLock::new(),
+            troubles: Mutex::new(RepeatLimit::new(REPEAT_INTERVAL)),
             events,
         }
     }
@@ -275,6 +283,11 @@ impl Hub {
     /// Clients may come.
     pub(crate) fn set_registered(&self) {
         self.registered.store(true, Ordering::Release);
+    }
+
+    /// Whether a line about this kind of trouble of a connection is due, with the number of those that were held back.
+    pub(crate) fn admit_trouble(&self, kind: String) -> Option<u64> {
+        lock(&self.troubles).admit(kind, Instant::now())
     }
 
     pub(crate) fn tell_directory(&self, input: DirectoryInput) {

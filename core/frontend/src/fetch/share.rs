@@ -20,7 +20,7 @@ use chronik_share::session::Stepped;
 
 use crate::api::{HandlerError, Request};
 use crate::step_context::StepContext;
-use crate::{Forwarding, FrontendOutput, Slot};
+use crate::{Forwarding, Frontend, FrontendOutput, Slot};
 use acquiring::Acquiring;
 pub(crate) use acquiring::Lent;
 use answer::Answer;
@@ -52,6 +52,16 @@ enum Stage {
     Refused,
     Acquiring(Acquiring),
     Done,
+}
+
+impl Frontend {
+    /// Whether a reply to a share group's member is complete but for its acknowledgements. It holds its records until those are
+    /// durable or time out, neither of which needs memory.
+    #[must_use]
+    pub fn awaits_acknowledgements(&self) -> bool {
+        let mut pending = self.shares.0.values();
+        pending.any(|it| it.acknowledging > 0 && matches!(it.stage, Stage::Done))
+    }
 }
 
 impl ShareRequests {

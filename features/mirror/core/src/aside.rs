@@ -199,13 +199,29 @@ impl Packed {
     }
 }
 
+/// Creates the topic with the largest `max.message.bytes` that the controller allows. Its limit of a request may be lower than
+/// this node's, and is known only by a refusal.
 async fn create(here: &Cluster, name: &TopicName) -> Result<(), Failure> {
-    let names = std::slice::from_ref(name);
-    let call = calls::create_topics(names, Some(1), None, &SETTINGS, TIMEOUT_MS);
-    let answers = here.call(&Target::Any, &call).await?.into_iter();
-    let codes = answers.filter_map(|it| Some(it.1.err()?.code));
-    let mut codes = codes.filter(|code| *code != ErrorCode::TopicAlreadyExists.code());
-    codes.try_for_each(|code| Failure::check(code, format_args!("create topic {name}")))
+    let mut batch_bytes = here
+        .handle()
+        .view()
+        .max_request_bytes()
+        .min(BATCH_BYTES.end);
+    loop {
+        let limit = batch_bytes.to_string();
+        let settings = [&SETTINGS[..], &[("max.message.bytes", limit.as_str())]].concat();
+        let names = std::slice::from_ref(name);
+        let call = calls::create_topics(names, Some(1), None, &settings, TIMEOUT_MS);
+        let mut answers = here.call(&Target::Any, &call).await?.into_iter();
+        let refusal = answers.find_map(|it| Some(it.1.err()?.code));
+        let Some(code) = refusal.filter(|it| *it != ErrorCode::TopicAlreadyExists.code()) else {
+            return Ok(());
+        };
+        batch_bytes /= 2;
+        if code != ErrorCode::InvalidConfig.code() || batch_bytes < BATCH_BYTES.start {
+            return Failure::check(code, format_args!("create topic {name}"));
+        }
+    }
 }
 
 fn unfit((name, index): &PartitionName, why: &dyn std::fmt::Display) -> Failure {
@@ -219,13 +235,14 @@ fn unfit((name, index): &PartitionName, why: &dyn std::fmt::Display) -> Failure 
 const MARKER: &str = "chronik.aside.marker";
 const READ_BYTES: i32 = 1 << 20;
 const PACKED_BYTES: usize = 512 << 10;
+/// Bounds of the topic's `max.message.bytes`.
+const BATCH_BYTES: Range<usize> = 1 << 20..100 << 20;
 const TIMEOUT_MS: i32 = 10_000;
 /// The topic keeps everything, and takes every record, whatever this cluster's defaults are.
-const SETTINGS: [(&str, &str); 7] = [
+const SETTINGS: [(&str, &str); 6] = [
     ("cleanup.policy", "delete"),
     ("retention.ms", "-1"),
     ("retention.bytes", "-1"),
-    ("max.message.bytes", "104857600"),
     ("message.timestamp.type", "CreateTime"),
     ("message.timestamp.before.max.ms", "9223372036854775807"),
     ("message.timestamp.after.max.ms", "9223372036854775807"),

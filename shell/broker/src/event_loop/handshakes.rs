@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read};
 use std::net::{Shutdown, SocketAddr};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use chronik_memory::{Kind, Lease};
 use chronik_model::{Mono, Now};
@@ -257,7 +257,7 @@ impl EventLoop {
         handshake.port.count_failed_handshake();
         let listener = handshake.port.name();
         let kind = format!("{listener} {}", failure.cause);
-        if let Some(suppressed) = self.repeats.admit(kind, Instant::now()) {
+        if let Some(suppressed) = self.hub.admit_trouble(kind) {
             let from = handshake
                 .from
                 .map(|it| SocketAddr::new(it.ip().to_canonical(), it.port()));
