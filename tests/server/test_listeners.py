@@ -67,7 +67,7 @@ def test_what_is_written_outside_is_read_inside(two_sided, topic: str):
 def test_every_listener_is_announced(two_sided):
     broker, addresses = two_sided
     for address in addresses.values():
-        assert address in broker.stderr()
+        broker.wait_for_line(address)
 
 
 def test_a_wildcard_and_a_chosen_port_are_resolved_for_each_listener(new_broker):
