@@ -21,6 +21,7 @@ pub enum TablesCommand {
     Sql(SqlArgs),
 }
 
+/// What `chronik table` does.
 #[derive(Debug, Clone, Subcommand)]
 pub enum TableCommand {
     /// Show how far the tables are that the nodes write. Ends with status 3 if one is stopped.
@@ -47,6 +48,7 @@ pub enum TableCommand {
     Drop(DropArgs),
 }
 
+/// The arguments of `table continue`.
 #[derive(Debug, Clone, Args)]
 pub struct ContinueArgs {
     #[command(flatten)]
@@ -61,6 +63,7 @@ pub struct ContinueArgs {
     pub confirmation: Confirmation,
 }
 
+/// The arguments of `table drop`.
 #[derive(Debug, Clone, Args)]
 pub struct DropArgs {
     #[command(flatten)]
@@ -72,6 +75,7 @@ pub struct DropArgs {
     pub confirmation: Confirmation,
 }
 
+/// The arguments of `sql`.
 #[derive(Debug, Clone, Args)]
 pub struct SqlArgs {
     /// A query in DuckDB's SQL, with topics as its tables. Write a name like "shop.orders" in double quotes.
@@ -81,6 +85,7 @@ pub struct SqlArgs {
     pub selection: Selection,
 }
 
+/// The arguments of `table run`.
 #[derive(Debug, Clone, Args)]
 pub struct RunArgs {
     #[command(flatten)]
@@ -98,6 +103,7 @@ pub struct RunArgs {
     pub values: ValueArgs,
 }
 
+/// Which table is meant, and where it is.
 #[derive(Debug, Clone, Args)]
 pub struct TableArgs {
     /// The topic whose table is meant.
@@ -111,6 +117,7 @@ pub struct TableArgs {
     pub table_config: Option<PathBuf>,
 }
 
+/// The records that an export or a query reads.
 #[derive(Debug, Clone, Args)]
 pub struct Selection {
     /// Only records from this time on: 2h, 7d, 2026-03-01, 2026-03-01T12:30+02:00.
@@ -126,6 +133,7 @@ pub struct Selection {
     pub values: ValueArgs,
 }
 
+/// How values become columns.
 #[derive(Debug, Clone, Args)]
 pub struct ValueArgs {
     /// How values that name no schema are read [default: the topic's chronik.table.format, or else binary].
@@ -135,6 +143,7 @@ pub struct ValueArgs {
     pub registry: RegistryArgs,
 }
 
+/// Where a stopped table goes on.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Resume {
     /// At the table's offsets, or where a log has lost records. For a topic that was mirrored, restored, recovered or truncated.

@@ -36,6 +36,7 @@ const PURE_CRATES: &[&str] = &[
     "thiserror",
     "unicode-normalization",
     "zstd",
+    "zstd-sys",
 ];
 
 /// Paths that no file of `core/` may name, its tests included: a test that needs a clock or a file
