@@ -31,8 +31,9 @@ pub struct IsrProposal {
 
 /// A partition as its leader knows it.
 ///
-/// The high watermark is the smallest durable end of all replicas that the controller may elect: the ISR, and the followers
-/// that a proposal would add (rule H1).
+/// The high watermark rises to the smallest stable end of all replicas that the controller may elect: the ISR, and the
+/// followers that a proposal would add (rule H1). It also waits for followers that are about to join, and stands still
+/// while the ISR is smaller than `min_isr` (rule H2).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replica {
     leader_epoch: LeaderEpoch,

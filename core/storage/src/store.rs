@@ -300,8 +300,9 @@ impl LogStore {
     }
 
     /// Appends one checked batch at the end of the log: copies it once, and writes offset, epoch and
-    /// append time into the copy. The batch has its offsets now, but nobody may read or acknowledge it before
-    /// [`LogStore::committed`].
+    /// append time into the copy. The batch has its offsets now, but is only in memory. It may be acknowledged once the
+    /// log's stable end has passed it: for a journaled batch, not before [`LogStore::committed`]. Followers may fetch
+    /// it earlier, while the journal writes it.
     ///
     /// # Panics
     /// The slot has no log, or the bytes are no batch.

@@ -2,14 +2,17 @@
 //! tells them, and starts over. The commit interval is the disk's own latency. On a slow disk the thread hands small
 //! commits to writers, and begins the next one when [`Underway`] says so.
 //!
-//! A record is durable once the write of its commit has returned, and those of all earlier commits: see
-//! [`Journal::written`]. No shard hears of a frame as committed before that.
+//! A journaled record is durable once the write of its commit has returned, and those of all earlier commits: see
+//! [`Journal::written`]. No shard hears of a frame as committed before that. Batches of lazy logs and of logs in bulk,
+//! and those too large for the journal, are written to their segment only.
 //!
 //! While the thread waits, an event loop may take its place: for a few records, waking the thread and
-//! being woken by it would take as long as the write. While commits [linger](chronik_storage::journal::Linger), the fetcher takes its place.
+//! being woken by it would take as long as the write. While commits [linger](chronik_storage::journal::Linger), the
+//! fetcher takes its place: the thread that reads the batches of other leaders for this node's followers.
 //!
 //! Invariants:
-//! - Only the thread that has locked the [`Journal`] commits, and it holds no shard's lock when it begins.
+//! - Only the thread that has locked the [`Journal`] commits, and it holds no shard's lock when it begins. Writer threads
+//!   only write commits that already have their place in the ring.
 //! - Another thread commits only while no write is under way, and never waits for room in the ring.
 //! - Shards hear of commits in the order in which these were placed, whichever write returns first.
 //! - After a failed write nothing is written or reported as durable: the disk may have dropped anything.

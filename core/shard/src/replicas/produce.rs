@@ -1,7 +1,8 @@
 //! Produce at the partition's leader: checks the batch against the log, appends it, and parks the reply.
 //!
-//! An append only copies the batch into memory. Its reply is released when the records are durable: on this node for
-//! `acks=1`, and on every replica in sync for `acks=all`.
+//! An append only copies the batch into memory. Its reply is released when the leader's stable end passes the records
+//! for `acks=1`, and when the high watermark does for `acks=all`. They are durable by then, except in a lazy log
+//! (`flush.messages` above 1), where they are written but may not be synced.
 
 use chronik_messages::setbacks::{Setback, Setbacks, Stream, TopicKey};
 use chronik_messages::{
