@@ -14,7 +14,7 @@ from bench_tool.benching import OK, bench
 from support.clusters import Cluster
 from support.harness import ChronikBroker
 from support.nodes import make_nodes
-from support.proc import cpu_seconds, io_bytes
+from support.proc import cpu_seconds, io_bytes, of_threads
 from support.serving import adopt_all
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
@@ -49,13 +49,19 @@ class Cost(NamedTuple):
     cpu_us: float
 
 
+def file_bytes(pid: int) -> int:
+    """Read from and written to the disk, without the zeros that fill a new journal once and at a pace of their own."""
+    (preparer,) = (task for task, name in of_threads(pid, "comm").items() if name == "journal-prepare")
+    zeros = int((preparer / "io").read_text().partition("\nwrite_bytes:")[2].split()[0])
+    return io_bytes(pid, "read_bytes") + io_bytes(pid, "\nwrite_bytes") - zeros
+
+
 def cost_of(request: pytest.FixtureRequest, root: Path, load: Load, cores: int) -> Cost:
     properties = {"chronik.cores": str(cores), "chronik.journal.bytes": str(256 << 20)}
     nodes = make_nodes(root, properties) if load.nodes > 1 else [ChronikBroker(root, properties)]
     cluster = Cluster(adopt_all(request, nodes)).start()
     options = ("-b", cluster.bootstrap, "--replication-factor", load.nodes, *load.options.split())
-    file_bytes = lambda: sum(io_bytes(it.pid, field) for it in nodes for field in ("read_bytes", "\nwrite_bytes"))
-    used = lambda: (file_bytes(), sum(cpu_seconds(it.pid) for it in nodes) * 1e6)
+    used = lambda: (sum(file_bytes(it.pid) for it in nodes), sum(cpu_seconds(it.pid) for it in nodes) * 1e6)
     bench(*options, "--message-count", load.records // 10).expect(OK)
     before = used()
     bench(*options, "--message-count", load.records).expect(OK)
