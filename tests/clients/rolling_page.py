@@ -38,8 +38,8 @@ These runs differ from those against a single broker:
 - kcat and the consumers of Sarama and of the rdkafka crate report a lost node and continue. That is not a failure.
 
 Some libraries leave it to the application to retry when a leader has moved or a node is down. A check that fails in one
-of the following ways is repeated up to three times. Any other error fails it. This list has not been checked against
-three nodes of Apache Kafka.
+of the following ways is repeated up to three times. Any other error fails it. Three nodes of Apache Kafka show each
+of these failures too.
 
 | Library | What the application sees |
 | --- | --- |

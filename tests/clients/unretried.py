@@ -1,7 +1,7 @@
 """What a library leaves to the application when a leader moves or a node is away, whichever broker it talks to.
 
 Under a rolling restart a check that fails in one of these ways is repeated. docs/reference/compatibility.md shows this
-table, and every repetition.
+table, and every repetition. A row belongs here only if `unretried_on_kafka.py` shows it on Apache Kafka.
 """
 
 import re
@@ -23,13 +23,6 @@ LIBRDKAFKA = "confluent_kafka_.*|librdkafka_old|rdkafka|kcat"
 OF_OFFSETS = "consume-by-time|admin-offsets|admin-delete-records"
 
 UNRETRIED = (
-    Unretried(
-        "All",
-        ".*",
-        ".*groups.*|tools-transactions",
-        r"is not listed|^the group is not described$|^row .*, found \[\]$|^rows of .*: expected 1, found 0$",
-        "A list of groups or transactions asks each broker at another moment, and can miss a coordinator that moves.",
-    ),
     Unretried(
         "confluent-kafka-javascript",
         "confluent_kafka_javascript",
@@ -54,37 +47,9 @@ UNRETRIED = (
     Unretried(
         "KafkaJS",
         "kafkajs",
-        OF_OFFSETS,
-        "error (6|78):",
-        "Calls for offsets do not follow a new leader.",
-    ),
-    Unretried(
-        "KafkaJS",
-        "kafkajs",
-        "admin-delete-records",
-        r"undefined \(reading 'some'\)",
-        "`deleteTopicRecords` throws a TypeError if the old leader is gone.",
-    ),
-    Unretried(
-        "KafkaJS",
-        "kafkajs",
         ".*",
         "^Closed connection$",
         "An admin call fails if its node stops before it has read the request.",
-    ),
-    Unretried(
-        "KafkaJS",
-        "kafkajs",
-        "group-of-two",
-        r"was consumed 2 times: .*\(revoked before its commit\)",
-        "A member joins anew when a leader moves, and can give up a partition before its handler has committed.",
-    ),
-    Unretried(
-        "KafkaJS",
-        "kafkajs",
-        ".*group.*",
-        r"owns \[\], trouble: Broker \d not found in the cached metadata",
-        "A commit does not follow a new coordinator. The consumer crashes, and can be slow to start again.",
     ),
     Unretried(
         "kafka-python 2.0, kafka-go, Sarama",
@@ -96,24 +61,10 @@ UNRETRIED = (
     Unretried(
         "kafka-go, Sarama",
         "kafka_go|sarama",
-        OF_OFFSETS,
-        "error (6|78):",
-        "Calls that ask for offsets are retried once (Sarama) or never (kafka-go) when the leader has changed.",
-    ),
-    Unretried(
-        "kafka-go, Sarama",
-        "kafka_go|sarama",
         ".*",
         # Producers have to retry. A wait for members quotes their earlier trouble, which excuses no missing records.
         "(?s)^(?!produce|begin|commit|abort|copy|.*trouble:).*connect: connection refused",
         "An admin call fails if the node that the library has chosen from its last Metadata refuses the connection.",
-    ),
-    Unretried(
-        "kafka-go",
-        "kafka_go",
-        "group-of-two|group-resume-after-restart",
-        r"was consumed 2 times: .* again before its commit\]$",
-        "A reader joins anew after any failed heartbeat, and reads again what it has not committed.",
     ),
 )
 
