@@ -6,6 +6,7 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from functools import cached_property
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -102,6 +103,17 @@ class Lake:
     def follow(self, status: Row, verb: str, *more: object) -> None:
         """Runs the command with this verb as the advice spells it."""
         self.run(*re.findall(rf"`chronik (\w+ {verb} .*?)`", status["advice"])[0].split(), *more)
+
+    def edit_metadata(self, topic: str, edit: Callable[[Row], object]) -> None:
+        """Commits the next version of a table in a directory, as another engine does."""
+        folder, written = self.folder(topic) / "metadata", self.folder(topic) / "next"
+        while True:
+            number = max(int(it.name[1:].split(".")[0]) for it in folder.glob("v*.json"))
+            edit(metadata := json.loads((folder / f"v{number}.metadata.json").read_text()))
+            written.write_text(json.dumps(metadata))
+            with suppress(FileExistsError):
+                (folder / f"v{number + 1}.metadata.json").hardlink_to(written)
+                return written.unlink()
 
     def findings(self) -> list[Row]:
         """What `doctor` says of tables."""

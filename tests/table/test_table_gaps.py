@@ -1,6 +1,5 @@
 """A table has all that its topic had, or counts what it lacks. Retention, compaction and deletions wait for it."""
 
-import json
 from collections.abc import Callable
 from pathlib import Path
 
@@ -8,19 +7,24 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import ConfigResource
 
+from mirror.mirrors import Mirror
+from remote.fake_s3 import FakeS3, away, sound
 from remote.remotes import TIERED, with_bucket
 from support.admin import admin, create_topic, delete_records, own_settings, set_config
 from support.clusters import Cluster
 from support.commands import said_by
 from support.deadline import PATIENCE_S, watch
-from support.producing import deliver, transactional
-from table.lakes import TABLE, UPSERT, Lake, Row, consumed, numbered, raw
+from support.harness import SMALL, ChronikBroker
+from support.producing import deliver, transactional, write_records
+from support.serving import scratch, serve
+from table.lakes import ON_S3, TABLE, UPSERT, Lake, Row, consumed, numbered, raw
 
 pytestmark = pytest.mark.chronik_only
 
 NewLake = Callable[..., Lake]
 OFF = {"chronik.table.enable": "false"}
 ONE_HOUR = {"chronik.table.lag.ms": "3600000"}
+LEVEL_2 = {"chronik.version.initial": "2"}
 QUICK = {"log.cleaner.backoff.ms": "50", "log.retention.check.interval.ms": "100"}
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "50", "min.cleanable.dirty.ratio": "0"}
 COMPACTED |= {"delete.retention.ms": "1", "max.compaction.lag.ms": "100"}
@@ -89,7 +93,7 @@ def test_an_append_table_counts_what_compaction_takes_beyond_the_bound(new_lake:
 @pytest.mark.parametrize("cause", ["compaction", "delete-records"])
 def test_an_upsert_table_that_has_missed_a_tombstone_stops(new_lake: NewLake, cause: str) -> None:
     """Below feature version 3 nothing waits."""
-    lake = new_lake(QUICK | {"chronik.version.initial": "2"})
+    lake = new_lake(QUICK | LEVEL_2)
     lake.create("t", UPSERT)
     lake.commit("t", numbered(0, 3))
     set_config(lake.bootstrap, "t", OFF | (COMPACTED if cause == "compaction" else {}))
@@ -166,6 +170,52 @@ def test_a_topic_whose_table_is_stopped_is_not_deleted_unasked(lake: Lake) -> No
     lake.run("topic", "delete", "t")
 
 
+def test_at_level_2_a_deletion_waits_for_a_writer_that_has_not_reached_its_table(
+    store: FakeS3, new_lake: NewLake
+) -> None:
+    lake = new_lake(ON_S3 | LEVEL_2)
+    lake.create("t")
+    lake.commit("t", numbered(0, 1))
+    store.fault = away
+    lake.broker.restart()
+    lake.write("t", numbered(1, 5))
+    assert not lake.wait_trouble("t", "waiting", "")["location"]
+    assert "lacks 6 offsets" in said_by(lake.bootstrap, "topic", "delete", "t", "--timeout", "2s", status=1)
+    store.fault = sound
+    lake.settle("t")
+    lake.run("topic", "delete", "t")
+    assert len(lake.rows("t")) == 6
+
+
+def test_at_level_2_a_topic_that_has_no_writer_is_deleted(request: pytest.FixtureRequest, new_lake: NewLake) -> None:
+    without_url, target = serve(request, ChronikBroker(scratch(request), SMALL | LEVEL_2)), new_lake(LEVEL_2)
+    create_topic(without_url.bootstrap, "t", 1, TABLE)
+    write_records(without_url.bootstrap, "t", numbered(0, 5))
+    mirror = Mirror("t", without_url, target.broker)
+    mirror.create()
+    mirror.assert_equal_logs()
+    set_config(target.bootstrap, "t", TABLE)
+    target.wait_trouble("t", "waiting", "mirrored")
+    assert "has no chronik.table.url" in said_by(without_url.bootstrap, "table", "status")
+    for brokers in (target.bootstrap, without_url.bootstrap):
+        said_by(brokers, "topic", "delete", "t", status=0)
+
+
+def test_a_deletion_waits_for_the_records_behind_an_open_transaction(lake: Lake) -> None:
+    lake.create("t", ONE_HOUR)
+    lake.commit("t", numbered(0, 1))
+    producer = transactional(lake.bootstrap, "open")
+    producer.begin_transaction()
+    deliver(producer, "t", numbered(1, 1))
+    lake.write("t", numbered(2, 50))
+    assert "first get the 51 offsets" in lake.run("topic", "delete", "t", "--dry-run")
+    for words in (("table", "flush"), ("topic", "delete")):
+        assert "open transaction" in said_by(lake.bootstrap, *words, "t", "--timeout", "2s", status=1)
+    producer.abort_transaction()
+    lake.run("topic", "delete", "t")
+    assert len(lake.rows("t")) == 51
+
+
 def test_the_status_tells_of_an_open_transaction(lake: Lake) -> None:
     lake.create("t")
     producer = transactional(lake.bootstrap, "open")
@@ -175,24 +225,3 @@ def test_the_status_tells_of_an_open_transaction(lake: Lake) -> None:
     assert "open transaction, which hides 51 offsets" in lake.run("table", "status") and not lake.rows("t")
     producer.commit_transaction()
     watch("the rows", lambda: lake.settle("t"), lambda it: (it["rows"], it["unstable_offsets"]) == (51, 0))
-
-
-@pytest.mark.parametrize(("source", "kept"), [("snapshot", b"v8"), ("table", b"v1")])
-@pytest.mark.parametrize("mode", [{}, UPSERT], ids=["append", "upsert"])
-def test_a_rollback_stops_the_writer(lake: Lake, mode: Row, source: str, kept: bytes) -> None:
-    lake.create("t", mode)
-    lake.commit("t", numbered(0, 7))
-    earlier = lake.table("t").metadata.current_snapshot_id
-    lake.commit("t", numbered(7, 7))
-    (newest,) = sorted(lake.folder("t").glob("metadata/v*.json"), key=lambda it: int(it.name[1:].split(".")[0]))[-1:]
-    metadata = json.loads(newest.read_text()) | {"current-snapshot-id": earlier}
-    metadata["refs"]["main"]["snapshot-id"] = earlier
-    (written := newest.with_name("next")).write_text(json.dumps(metadata))
-    written.rename(newest.with_name(f"v{int(newest.name[1:].split('.')[0]) + 1}.metadata.json"))
-    lake.write("t", numbered(14, 1))
-    assert "--from snapshot" in lake.wait_trouble("t", "stopped", "rolled it back")["advice"]
-    lake.run("table", "continue", "t", "--from", source)
-    status = lake.settle("t")
-    assert status["missed_offsets"] == (0 if source == "snapshot" else 7)
-    assert (values(lake)[b"k0"], values(lake)[b"k1"]) == (b"v14", kept)
-    assert status["rows"] == len(lake.rows("t")) == (7 if mode else 15 if source == "snapshot" else 8)

@@ -119,6 +119,35 @@ def test_keys_that_can_not_be_compared_stop_the_table(lake: Lake) -> None:
     assert texts(lake) == [b"newer", b"old"]
 
 
+@pytest.mark.parametrize("change", ["items", "numbers"])
+def test_a_key_whose_parts_mean_something_else_stops_the_table(lake: Lake, change: str) -> None:
+    if change == "items":
+        of = lambda kind: avro_key(lake, record("Key", path={"type": "array", "items": kind}))
+        keys, words = [of("int")(path=[1]), of("string")(path=["1"])], "from list of number to list of text"
+    else:
+        pairs = (f'syntax = "proto3"; message Pair {{ int32 {a} = 1; int32 {b} = 2; }}' for a, b in ("ab", "ba"))
+        keys, words = [prefix(lake, it, "PROTOBUF") + b"\0\x08\x01\x10\x02" for it in pairs], "to (a number = 2, b"
+    lake.create("t", UPSERT)
+    lake.write("t", [{"key": it, "value": "v"} for it in keys])
+    lake.wait_trouble("t", "stopped", words)
+
+
+@pytest.mark.parametrize("message", ["Key", "ConnectDefault1"])
+def test_a_key_that_moves_to_another_column_is_told_with_the_first_row_that_it_replaces(
+    lake: Lake, message: str
+) -> None:
+    """Connect's converter gives either column the number 1."""
+    schemas = (f'syntax = "proto3"; message {message} {{ int32 {it} = 1; }}' for it in ("id", "code"))
+    old, new = (prefix(lake, it, "PROTOBUF") + b"\0\x08\x01" for it in schemas)
+    lake.create("t", UPSERT)
+    lake.commit("t", [{"key": old, "value": "old"}])
+    lake.broker.restart()
+    lake.commit("t", [{"key": new, "value": "new"}])
+    lake.broker.restart()
+    (change,) = lake.settle("t")["changes"]
+    assert "fields code and id replace each other" in change and change in lake.findings()[0]["message"]
+
+
 def test_a_key_keeps_its_row_when_its_schema_comes_late(lake: Lake) -> None:
     first = int.from_bytes(prefix(lake, record("Key", id="int")), "big")
     key = (first + 1).to_bytes(5, "big") + b"\x02"

@@ -13,12 +13,17 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The longest wait for a regular commit. The console and the REST proxy keep a request open meanwhile.
 const MAX_COMMIT_WAIT: Duration = Duration::from_secs(300);
+const START: (i64, Isolation) = (EARLIEST, Isolation::ReadCommitted);
+const STABLE_END: (i64, Isolation) = (LATEST, Isolation::ReadCommitted);
+const END: (i64, Isolation) = (LATEST, Isolation::ReadUncommitted);
 const KEYS: [&str; 4] = [
     "chronik.table.enable",
     "chronik.table.lag.ms",
     "chronik.table.mode",
     TopicHold::OFFSETS,
 ];
+/// How the reasons end for which a node starts no writer. A status of version 0.3 has no other sign of that.
+const NO_WRITER: [&str; 2] = ["being mirrored or restored", "has no chronik.table.url"];
 
 /// A topic whose table is enabled.
 #[derive(Debug)]
@@ -66,9 +71,9 @@ impl EnabledTable {
         self.is_upsert
     }
 
-    /// The stable offsets that it lacks now.
+    /// The offsets that it lacks now, also those that an open transaction hides.
     pub fn lag(&self, client: &mut Client) -> ClientResult<u64> {
-        let ends = self.offsets(client, LATEST)?;
+        let ends = self.offsets(client, END)?;
         Ok(self.lacks(&ends, system::now_ms(), self.status(client).as_ref()))
     }
 
@@ -83,14 +88,25 @@ impl EnabledTable {
     }
 
     fn flush_within(&mut self, client: &mut Client, timeout: Duration) -> ClientResult<()> {
-        let ends = self.offsets(client, LATEST)?;
-        let (began, began_ms) = (system::now(), system::now_ms());
+        let (began, ends) = (system::now(), self.offsets(client, END)?);
         let (what, mut refusal) = (format!("flush the table of {}", self.topic), None);
+        // Committed records may lie behind an open transaction, where no writer can read them.
+        while (self.offsets(client, STABLE_END)?.iter().zip(&ends))
+            .any(|(stable, end)| stable < end)
+        {
+            if system::since(began) >= timeout {
+                return Err(ClientError::cannot(
+                    what,
+                    "an open transaction hides records from it",
+                ));
+            }
+            system::sleep(POLL_INTERVAL);
+        }
+        let began_ms = system::now_ms();
         loop {
             let status = self.status(client);
-            // After a rollback or a loss, the hold names records that the table no longer has.
             if let Some(stop) = stop_of(status.as_ref()) {
-                if self.offsets(client, EARLIEST)? == ends {
+                if self.offsets(client, START)? == ends {
                     return Ok(());
                 }
                 let why = format!("it is stopped: {}", plain(&stop.reason));
@@ -105,13 +121,17 @@ impl EnabledTable {
             if system::since(began) >= timeout {
                 let unseen =
                     "no node tells of it: its writer is down, or you lack Describe on the cluster";
-                let trouble = status.map_or_else(
-                    || self.held.is_empty().then(|| unseen.to_owned()),
-                    |it| it.trouble.map(|it| it.reason),
-                );
-                let why = (trouble.map(|it| plain(&it).into_owned()))
-                    .or_else(|| refusal.as_ref().map(ToString::to_string))
-                    .unwrap_or_else(|| "--timeout is over".to_owned());
+                // At a feature version without holds, each request for a commit is refused.
+                let refusal = refusal
+                    .as_ref()
+                    .filter(|_| status.is_some() || !self.held.is_empty());
+                let trouble = status.as_ref().and_then(|it| it.trouble.as_ref());
+                let why = match (trouble, refusal) {
+                    (Some(it), _) => plain(&it.reason).into_owned(),
+                    (None, Some(it)) => it.to_string(),
+                    (None, None) if status.is_none() => unseen.to_owned(),
+                    (None, None) => "--timeout is over".to_owned(),
+                };
                 return Err(ClientError::cannot(
                     what,
                     format!("it lacks {lacks} offsets, and {why}"),
@@ -146,9 +166,12 @@ impl EnabledTable {
 
     /// Whether no node has begun it or will, as of a mirrored topic or without `chronik.table.url`.
     ///
-    /// At a feature version without holds, only a status can tell that.
+    /// At a feature version without holds, only a status can tell that. A writer that has not reached its table may have one.
     fn is_unbegun(&self, status: Option<&TableStatus>, has_holds: bool) -> bool {
-        let is_idle = |it: &TableStatus| it.location.is_empty() && it.trouble.is_some();
+        let is_idle = |it: &TableStatus| {
+            let reason = it.trouble.as_ref().map_or("", |it| &it.reason);
+            NO_WRITER.iter().any(|end| reason.ends_with(end))
+        };
         self.held.is_empty() && status.map_or(has_holds, is_idle)
     }
 
@@ -167,15 +190,19 @@ impl EnabledTable {
         tables.find(|it| it.topic == self.topic.as_str() && !it.is_unshared)
     }
 
-    /// By partition. `mark` is [`EARLIEST`] or [`LATEST`].
-    fn offsets(&self, client: &mut Client, mark: i64) -> ClientResult<Vec<i64>> {
+    /// By partition.
+    fn offsets(
+        &self,
+        client: &mut Client,
+        (mark, isolation): (i64, Isolation),
+    ) -> ClientResult<Vec<i64>> {
         client.forget_topic(&self.topic);
         let partitions = client.topic(&self.topic, IfMissing::Fail)?.partitions;
         let mut offsets = BTreeMap::new();
         for index in partitions.iter().map(|it| it.index) {
             offsets.insert(
                 index,
-                list_offset_as(client, &self.topic, index, mark, Isolation::ReadCommitted)?.0,
+                list_offset_as(client, &self.topic, index, mark, isolation)?.0,
             );
         }
         Ok(offsets.into_values().collect())
@@ -271,7 +298,7 @@ mod tests {
         let table = holding(&[]);
         assert!(!table.is_unbegun(None, false));
         assert!(table.is_unbegun(None, true));
-        assert!(table.is_unbegun(Some(&troubled(true)), false));
+        assert!(!table.is_unbegun(Some(&troubled(true)), false));
     }
 
     #[test]

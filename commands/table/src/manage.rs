@@ -151,6 +151,7 @@ fn continued(
     failed: &dyn Fn(TableError) -> ClientError,
 ) -> ClientResult<Progress> {
     let mut new = table.progress().clone();
+    new.is_rolled_back = false;
     let refuse = |why: &str| Err(ClientError::Usage(why.to_owned()));
     let is_same_topic = new.origin == *source.origin();
     let partitions = match (args.from, table.rollback()) {

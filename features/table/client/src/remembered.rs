@@ -101,6 +101,14 @@ impl Remembered {
         }
     }
 
+    /// A stopped table may lack any record, as after a rollback or a loss. So the topic keeps all for what is left of the
+    /// hold's time, and nobody takes the hold for a sign that the table has them.
+    pub(crate) fn hold_all(&self, client: &mut Client) -> TableResult<()> {
+        let has_moved = self.config.hold.offsets.iter().any(|it| *it != 0);
+        let edit = has_moved.then(|| (TopicHold::OFFSETS.to_owned(), Some("0".to_owned())));
+        self.alter(client, Vec::from_iter(edit))
+    }
+
     /// Refuses to begin a table, or to write `found`, if the cluster has written another.
     pub(crate) fn admit(&self, found: Option<&Metadata>) -> TableResult<()> {
         match (self.table(), found) {

@@ -89,7 +89,7 @@ impl<'a> Session<'a> {
     pub(crate) fn open(
         writer: &Writer<'a>,
         mut source: Source<'a>,
-        table: Table<'a>,
+        mut table: Table<'a>,
         mut remembered: Remembered,
     ) -> TableResult<Self> {
         let (warehouse, settings) = (writer.warehouse, &writer.settings);
@@ -97,6 +97,8 @@ impl<'a> Session<'a> {
             .progress()
             .admit(source.origin(), settings.is_upsert)?;
         if table.rollback().is_some() {
+            // After a failure, the next session tries again.
+            drop(table.note_rollback());
             return Err(TableError::RolledBack);
         }
         if writer.is_of_cluster {
@@ -121,7 +123,11 @@ impl<'a> Session<'a> {
         let converter = Converter::new(schemas, shredder, partitioner, warehouse.spool());
         Ok(Self {
             source,
-            progress: table.progress().clone(),
+            progress: Progress {
+                // The other engine may have undone it.
+                is_rolled_back: false,
+                ..table.progress().clone()
+            },
             target: Target {
                 warehouse,
                 table,

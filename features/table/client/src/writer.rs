@@ -57,6 +57,14 @@ struct Standing {
     opening: Duration,
 }
 
+impl Standing {
+    /// A log may have lost only records that were not committed yet, and another engine may just have deleted a file.
+    /// So the operator is called when a new session fails too.
+    const fn is_stopped_by(&self, error: &TableError) -> bool {
+        error.needs_operator() && self.failures > 0
+    }
+}
+
 /// What a table says of itself. It does not know its lag in offsets.
 #[must_use]
 pub fn status_of(table: &Table<'_>) -> TableStatus {
@@ -109,6 +117,12 @@ impl Writer<'_> {
             let Err(error) = self.session(client, host, &mut standing) else {
                 return;
             };
+            if self.is_of_cluster && standing.is_stopped_by(&error) {
+                // After a failure, the next session's end tries again.
+                drop(
+                    Remembered::read(client, &self.topic, true).and_then(|it| it.hold_all(client)),
+                );
+            }
             if !self.rest_after(&error, LAST_PAUSE, host, &mut standing) {
                 return;
             }
@@ -129,11 +143,10 @@ impl Writer<'_> {
         if standing.failures > 0 {
             pause = pause.max(std::mem::take(&mut standing.opening) * REST_FACTOR);
         }
-        // A log may have lost only records that were not committed yet, and another engine may just have deleted a file.
-        // So the operator is called when a new session fails too.
-        let mut trouble = trouble(error, &self.topic);
-        trouble.is_stopped &= standing.failures > 0;
-        standing.status.trouble = Some(trouble);
+        standing.status.trouble = Some(TableTrouble {
+            is_stopped: standing.is_stopped_by(error),
+            ..trouble(error, &self.topic)
+        });
         standing.failures = standing.failures.saturating_add(1);
         host.rest(&standing.status, pause)
     }

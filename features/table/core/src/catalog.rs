@@ -9,7 +9,7 @@ use serde_json::json;
 use chronik_model::IntoBTree;
 
 use crate::iceberg::{Metadata, Moved, NewTable, RewriteDeletes, Update};
-use crate::{Storage, TableError, TableResult, without_scheme};
+use crate::{Progress, Rollback, Storage, TableError, TableResult, without_scheme};
 
 /// The entry of one table in a catalog. After an error, a change may have happened or may still happen.
 pub trait Catalog: Debug {
@@ -79,8 +79,18 @@ impl<'a> FolderCatalog<'a> {
         let file = self.file(number);
         let old: Metadata = serde_json::from_slice(&self.storage.get_named(&file)?)
             .map_err(|why| TableError::unusable(&file, why))?;
-        crate::Progress::of(&old)?.check_name(topic)?;
-        let new = Moved::metadata(self.storage, &old, &self.location, rewrite_deletes)?;
+        let progress = Progress::of(&old)?;
+        progress.check_name(topic)?;
+        let rollback = Rollback::of(&old, &progress);
+        let new = Moved::metadata(
+            self.storage,
+            &old,
+            &self.location,
+            rewrite_deletes,
+            &|kept| {
+                rollback.iter().for_each(|it| it.keep_in(kept));
+            },
+        )?;
         let (number, json) = (number.saturating_add(1), json!(new).to_string());
         if !self.storage.put_new(&self.file(number), json.as_bytes())? {
             return Err(TableError::Outdated("somebody else has changed the table"));

@@ -13,6 +13,7 @@ pub mod iceberg;
 mod keys;
 mod partitions;
 mod progress;
+mod rollback;
 mod rows;
 mod storage;
 mod table;
@@ -25,9 +26,10 @@ pub use error::{TableError, TableResult};
 pub use keys::{Found, Key, KeyChange, KeyType, Keys, RowSet, Run, Spill};
 pub use partitions::Partitioner;
 pub use progress::{Offsets, Origin, Position, Progress, Tombstones};
+pub use rollback::Rollback;
 pub use rows::{
     Column, Content, Reading, Rows, Shredded, Shredder, Values, day_of, from_twos_complement,
 };
 pub use storage::{FileName, Storage, without_scheme};
-pub use table::{Change, Rollback, Table, Totals};
+pub use table::{Change, Table, Totals};
 pub use upkeep::{Cleanup, Merge, TARGET_FILE_BYTES};

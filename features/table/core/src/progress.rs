@@ -42,6 +42,9 @@ pub struct Progress {
     /// A gap may have had updates or tombstones for rows of this upsert table, and no operator has accepted that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_stale: bool,
+    /// A writer has found a rollback. That stays known when another engine expires the snapshots that show it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_rolled_back: bool,
     /// How often a key was met in another partition than before, and when that last happened in ms since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_keys: Option<(u64, i64)>,
@@ -117,6 +120,7 @@ impl Progress {
             first_ends: BTreeMap::new(),
             accepted_ends: BTreeMap::new(),
             is_stale: false,
+            is_rolled_back: false,
             moved_keys: None,
         }
     }

@@ -16,14 +16,13 @@ use chronik_model::config::PartitionTerm;
 use chronik_model::mutant;
 use serde_json::json;
 
-use crate::Offsets;
 use crate::columns::Columns;
-use crate::iceberg::Snapshot;
 use crate::iceberg::{
     DataFile, FileContent, Manifests, Metadata, NewSnapshot, NewTable, Update, sum,
 };
 use crate::{
-    Catalog, FileName, Partitioner, Progress, Shredder, Storage, TableError, TableResult, Version,
+    Catalog, FileName, Partitioner, Progress, Rollback, Shredder, Storage, TableError, TableResult,
+    Version,
 };
 
 /// Of one commit. Then the writer begins again.
@@ -66,15 +65,6 @@ pub struct Totals {
     pub files: u64,
     /// Of those files.
     pub bytes: u64,
-}
-
-/// What the current snapshot of a table that was rolled back has.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Rollback {
-    /// The records below these offsets, which were all at this time in ms since 1970.
-    To(Offsets, i64),
-    /// Its writer was of a version that did not say, or no snapshot is current.
-    Unknown,
 }
 
 /// A version, with what Chronik keeps in it.
@@ -144,6 +134,21 @@ impl<'a> Table<'a> {
     #[must_use]
     pub fn rollback(&self) -> Option<Rollback> {
         self.state.rollback()
+    }
+
+    /// Sets [`Progress::is_rolled_back`], unless it is set.
+    ///
+    /// # Errors
+    /// Those of [`Self::commit`].
+    pub fn note_rollback(&mut self) -> TableResult<()> {
+        let mut progress = self.progress().clone();
+        if std::mem::replace(&mut progress.is_rolled_back, true) {
+            return Ok(());
+        }
+        self.commit(&Change {
+            progress: Some(&progress),
+            ..Change::default()
+        })
     }
 
     /// What can make a query wrong, such as a split or renamed column, each in words. Accepted changes are left out.
@@ -331,6 +336,12 @@ impl<'a> Table<'a> {
             let offsets = json!((progress.offsets(), progress.complete_at_ms));
             summary[Progress::PROPERTY] = offsets.to_string().into();
         }
+        // Only a change that brings its own offsets ends a rollback.
+        if change.progress.is_none_or(|it| it.is_rolled_back)
+            && let Some(rollback) = current.rollback()
+        {
+            rollback.keep_in(&mut snapshot);
+        }
         let properties = [
             (Progress::PROPERTY, json!(progress)),
             (
@@ -388,29 +399,8 @@ impl State {
         }
     }
 
-    /// Other engines build on our snapshots, so the newest of ours among the ancestors says which records there are.
     fn rollback(&self) -> Option<Rollback> {
-        let metadata = &self.version.metadata;
-        let is_ours = |it: &&Snapshot| in_summary(it, "engine-name") == Some("chronik");
-        let Some(current_id) = metadata.current_snapshot_id() else {
-            return metadata
-                .snapshots()
-                .iter()
-                .find(is_ours)
-                .map(|_| Rollback::Unknown);
-        };
-        let current = metadata.snapshot(current_id);
-        let ancestors =
-            std::iter::successors(current, |it| metadata.snapshot(it.parent_snapshot_id?));
-        let ours = ancestors.take(metadata.snapshots().len()).find(is_ours)?;
-        let told =
-            in_summary(ours, Progress::PROPERTY).and_then(|it| serde_json::from_str(it).ok());
-        let Some((offsets, complete_at_ms)): Option<(Offsets, i64)> = told else {
-            let mut all = metadata.snapshots().iter().filter(is_ours);
-            let is_behind = all.any(|it| it.sequence_number > ours.sequence_number);
-            return is_behind.then_some(Rollback::Unknown);
-        };
-        (offsets != self.progress.offsets()).then_some(Rollback::To(offsets, complete_at_ms))
+        Rollback::of(&self.version.metadata, &self.progress)
     }
 
     fn new_name(&self, storage: &dyn Storage) -> FileName {
@@ -448,8 +438,4 @@ impl State {
             )),
         }
     }
-}
-
-fn in_summary<'a>(snapshot: &'a Snapshot, key: &str) -> Option<&'a str> {
-    snapshot.other.get("summary")?.get(key)?.as_str()
 }

@@ -141,10 +141,18 @@ fn a_rollback_to_no_snapshot_is_noticed_and_a_new_table_is_none() {
         .put(&version.metadata_location, json.to_string().as_bytes())
         .unwrap();
     assert_eq!(rollback(), Some(Rollback::Unknown));
+    let progress = Progress::of(&version.metadata).unwrap();
+    let commit = |progress| {
+        let change = Change {
+            progress,
+            ..Change::default()
+        };
+        world.with_table(|it| it.commit(&change)).unwrap();
+    };
+    commit(None);
+    assert_eq!(rollback(), Some(Rollback::Unknown));
     // As `table continue --from table` does.
-    world
-        .with_table(|it| it.commit(&Change::default()))
-        .unwrap();
+    commit(Some(&progress));
     assert_eq!(rollback(), None);
 }
 

@@ -175,7 +175,7 @@ impl Metadata {
         self.current_snapshot_id.filter(|it| *it != -1)
     }
 
-    pub(super) const fn next_sequence_number(&self) -> i64 {
+    pub(crate) const fn next_sequence_number(&self) -> i64 {
         self.last_sequence_number.saturating_add(1)
     }
 

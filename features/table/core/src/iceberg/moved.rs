@@ -9,7 +9,7 @@ use chronik_schema::Container;
 use serde_json::{Value, json};
 
 use super::manifest::DELETED;
-use super::{FileContent, Metadata, avro};
+use super::{FileContent, Metadata, Snapshot, avro};
 use crate::{FileName, Storage, TableError, TableResult, without_scheme};
 
 /// Stores a position delete file like the one at this location and of this size, with the locations that [`Moved::to`] gives.
@@ -27,12 +27,13 @@ pub struct Moved<'a> {
 }
 
 impl<'a> Moved<'a> {
-    /// Stores the manifests for the table at `location`, and returns its metadata.
+    /// Stores the manifests for the table at `location`, and returns its metadata. `edit` gets the snapshot that is kept.
     pub(crate) fn metadata(
         storage: &'a dyn Storage,
         old: &'a Metadata,
         location: &'a str,
         rewrite_deletes: RewriteDeletes<'_>,
+        edit: &dyn Fn(&mut Snapshot),
     ) -> TableResult<Metadata> {
         let paths = storage.list(location)?.into_iter().into_btree();
         let moved = Self {
@@ -55,6 +56,7 @@ impl<'a> Moved<'a> {
         (new["location"], new["refs"]) = (json!(location), json!({}));
         if let Some(current) = old.current_snapshot_id().and_then(|id| old.snapshot(id)) {
             let mut snapshot = current.clone();
+            edit(&mut snapshot);
             (snapshot.manifest_list, _) = moved.rewrite(&current.manifest_list, &|manifest| {
                 let path = manifest["manifest_path"].as_str().unwrap_or_default();
                 let (path, length) = moved.rewrite(path, &|it| moved.entry(it, rewrite_deletes))?;

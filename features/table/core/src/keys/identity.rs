@@ -28,7 +28,7 @@ pub struct KeyType {
 struct OnlyField {
     name: String,
     aliases: Vec<String>,
-    /// See [`Member::identity`].
+    /// See [`number_of`].
     number: Option<String>,
 }
 
@@ -65,12 +65,10 @@ impl KeyChange {
 
 impl OnlyField {
     fn of(member: &Member) -> Self {
-        // Connect's converter gives the number 1 to whichever column is the key.
-        let is_own = |it: &String| !it.starts_with("Key#");
         Self {
             name: member.name.clone(),
             aliases: member.aliases.clone(),
-            number: member.identity.clone().filter(is_own),
+            number: number_of(member).map(str::to_owned),
         }
     }
 
@@ -168,6 +166,12 @@ impl KeyType {
     }
 }
 
+/// That of a field in Protobuf, unless Connect's converter may have given it: that numbers the key's columns as they come.
+fn number_of(member: &Member) -> Option<&str> {
+    let (message, number) = member.identity.as_ref()?.split_once('#')?;
+    (message != "Key").then_some(number)
+}
+
 /// Types have the same words if [`Canonical`] writes their equal values alike.
 fn words(value: &ValueType) -> String {
     use ValueType as V;
@@ -178,10 +182,16 @@ fn words(value: &ValueType) -> String {
         V::Date => "date",
         V::Time => "time",
         V::Timestamp | V::LocalTimestamp => "timestamp",
-        V::List(_) | V::Map(_) | V::Choice(_) | V::Any => "any",
+        V::Choice(_) | V::Any => "any",
+        V::List(item) => return format!("list of {}", words(item)),
+        V::Map(item) => return format!("map of {}", words(item)),
         V::Logical(logical, plain) => return format!("{logical} as {}", words(plain)),
         V::Record { members, .. } => {
-            let field = |it: &Member| format!("{} {}", it.name, words(&it.value));
+            // Values are compared by name, and in Protobuf a name may pass to another field.
+            let field = |it: &Member| match number_of(it) {
+                Some(number) => format!("{} {} = {number}", it.name, words(&it.value)),
+                None => format!("{} {}", it.name, words(&it.value)),
+            };
             let mut fields = Vec::from_iter(members.iter().map(field));
             fields.sort_unstable();
             return format!("({})", fields.join(", "));
