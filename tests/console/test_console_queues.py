@@ -6,7 +6,9 @@ from playwright.sync_api import expect
 
 from console.consoles import MARKUP, PATIENCE_S, Api, escaped
 from queues.conftest import servers
-from queues.sharing import RELEASE, Member, Queue, connect
+from queues.sharing import REJECT, RELEASE, Member, Queue, connect
+from queues.test_job_commands import DELAY, MINUTE_MS, now_ms, schedule, wait_figures
+from queues.test_share_commands import DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS, run
 from support.clusters import Cluster
 from support.deadline import wait_until
 
@@ -47,6 +49,43 @@ def test_a_share_group_shows_who_holds_what(servers: Cluster, topic: str, visit)
     person.click("Reset")
     person.sees("Empty 0 records behind, 0 members")
     assert queue.offsets() == {0: (10, 0)}
+
+
+def test_a_person_cancels_waiting_records_and_redrives_dead_letters(servers: Cluster, topic: str, visit):
+    queue = Queue(servers.bootstrap, topic)
+    run(queue, "topic", "create", f"dlq.{topic}", "--config", TAKES_DEAD_LETTERS)
+    queue.configure({DELAY: 0, DEAD_LETTER_TOPIC: f"dlq.{topic}"})
+    schedule(queue, [now_ms() - MINUTE_MS] + [now_ms() + 50 * MINUTE_MS] * 7)
+    member = Member(queue)
+    member.take()
+    assert member.acknowledge((0, 0, REJECT)) == 0
+    wait_figures(queue, lag=0, waiting=7)
+    node = max(servers.nodes, key=lambda it: it.port != queue.leader())
+    person = visit(node, f"groups/{queue.group}")
+    cells = person.rows("Partitions").get_by_role("cell")
+    expect(cells.nth(-3)).to_have_text("7")
+    person.sees(" min", cells.nth(-2))
+
+    person.click("Cancel records")
+    person.fill(Offsets="3-9")
+    person.click("Preview")
+    person.sees("ends before", person.dialog)
+    person.fill(Offsets="3-5")
+    person.click("Preview")
+    person.sees(f"chronik group cancel --topic={topic} --partition=0 --offsets=3-5 {queue.group}", person.dialog)
+    person.check_page()
+    person.click("Cancel these records")
+    expect(cells.nth(-3)).to_have_text("4")
+
+    preview = lambda: Api(node).ask("POST", f"groups/{queue.group}/redrive?dry_run=true", {"to": topic})["items"]
+    wait_until("the dead letter", PATIENCE_S, preview)
+    person.click("Redrive dead letters")
+    person.click("Preview")
+    person.sees("This copies 1 record.", person.dialog)
+    person.click("Redrive")
+    person.sees(f"Copied 1 record to {topic}")
+    assert member.take() == [(8, 8, 1)]
+    person.check_both_widths()
 
 
 def test_clients_show_their_software_and_what_they_push(servers: Cluster, topic: str, visit):

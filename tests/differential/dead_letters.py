@@ -9,8 +9,9 @@ from support.commands import json_of, output_of
 from support.harness import Broker
 
 AUTO_CREATE = "errors.deadletterqueue.auto.create.topics.enable"
-# Each server words the message in its own way, and only Chronik has the timestamp.
-MESSAGE, TIMESTAMP = "__dlq.errors.message", "__dlq.errors.timestamp"
+# Each server words the message in its own way.
+MESSAGE = "__dlq.errors.message"
+ONLY_CHRONIKS = ("__dlq.errors.timestamp", "own")
 
 
 def observe(broker: Broker) -> dict[str, Any]:
@@ -42,7 +43,7 @@ def _give_up(broker: Broker, topic: str, copies: str, letter_partitions: int) ->
     queue.wait_drained()
     found = []
     for letter in read(Queue(broker.bootstrap, f"dlq.{topic}", letter_partitions)):
-        headers = [(name, name == MESSAGE or value) for name, value in letter.headers() if name != TIMESTAMP]
+        headers = [(name, name == MESSAGE or value) for name, value in letter.headers() if name not in ONLY_CHRONIKS]
         is_recent = abs(letter.timestamp()[1] / 1_000 - time.time()) < 3_600
         found.append((headers, letter.partition(), letter.key(), letter.value(), is_recent))
     assert len(found) == 6, found

@@ -85,6 +85,7 @@ LIVE = (
     r"group\.(consumer\.)?(min\.|max\.)?(heartbeat\.interval\.ms|session\.timeout\.ms|size)",
     r"group\.consumer\.((min|max)\.assignment\.interval\.ms|assignors|migration\.policy)",
     r"group\.initial\.rebalance\.delay\.ms",
+    r"group\.share\.max\.(delivery\.count\.limit|partition\.max\.record\.locks|record\.lock\.duration\.ms)",
     r"leader\.imbalance\.check\.interval\.seconds",
     r"log\.(cleaner\.enable|flush\.scheduler\.interval\.ms|roll\.hours)",
     r"log\.retention\.(check\.interval\.ms|hours|minutes)",
@@ -383,11 +384,20 @@ MEANT: tuple[Difference, ...] = (
                 "The start offset is the first unfinished record. Kafka's is that from before the last "
                 "acknowledgement.",
             ),
+            Row(
+                Subject.SHARES,
+                "ShareFetch",
+                "Version 1 acquires at most MaxRecords. Kafka rounds up to the end of a batch.",
+                "librdkafka has no `record_limit`, so a worker with slow jobs would lock a whole batch.",
+            ),
             Row(Subject.SHARES, "ReadShareGroupState", "It needs no leader epoch.", "A backup fences no leader."),
         ),
         (
             r"ReadShareGroupState v0, without a leader epoch: .*errorCode$",
             r", below the start offset: .*errorCode$",
+            r"ShareFetch v1, (rounded up to a batch|accepts, and gets the released record): ",
+            # These meet the record that version 1 has not acquired.
+            r", ((its own and )?of another member|a part of a batch|ends): .*acknowledgements-oldest-queue",
             r"DescribeShareGroupOffsets v\d, (with (finished|two) records.*|at the end): .*startOffset$",
             r", the largest time of what is gone: ",
             r", the first again: .*logAppendTimeMs$",

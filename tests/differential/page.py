@@ -71,6 +71,24 @@ OTHERS = (
     ),
     Row(
         Subject.SHARES,
+        "Dead letters",
+        "With a copy of the record, they also have its headers.",
+        "Workers often need them to know what the job is.",
+    ),
+    Row(
+        Subject.SHARES,
+        "ShareGroupHeartbeat",
+        "Each partition has at least two members, if two subscribe to its topic. In Kafka it may have one.",
+        "A slow or dead member must not stop a partition beside an idle one.",
+    ),
+    Row(
+        Subject.SHARES,
+        "ShareFetch",
+        "In version 1 or with `record_limit`, it waits at most 50 ms if other nodes lead partitions of its topics.",
+        "Such clients ask one node at a time, and would wait at each empty one.",
+    ),
+    Row(
+        Subject.SHARES,
         "AlterShareGroupOffsets",
         "The response does not have the id of a topic that the user may not read.",
     ),

@@ -198,6 +198,19 @@ def bounds_of_a_groups_own_values(lab: Lab, key: str, row: tuple):
     lab.turns(key, bound, code, 0, INVALID_CONFIG)
 
 
+@probe_each(
+    {
+        "group.share.max.delivery.count.limit": 20,
+        "group.share.max.partition.max.record.locks": 8_000,
+        "group.share.max.record.lock.duration.ms": 600_000,
+    }
+)
+def maxima_of_share_groups(lab: Lab, key: str, value: int) -> None:
+    asked = [resource(GROUP, "any", configs=[change(key.replace("group.share.max.", "share."), str(value))])]
+    code = lambda: lab.ask("IncrementalAlterConfigs", resources=asked, validateOnly=True)["responses"][0]["errorCode"]
+    lab.turns(key, value, code, INVALID_CONFIG, 0)
+
+
 @probe("offset.metadata.max.bytes")
 def metadata_of_commits(lab: Lab):
     answer = lambda: lab.ask("OffsetCommit", None, 8, **commit_body(unique("group"), "x" * 100))

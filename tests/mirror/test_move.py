@@ -286,7 +286,7 @@ def test_a_transaction_hangs_only_without_a_coordinator(source: Source, target: 
 
 
 @only_kafka
-def test_old_records_and_share_groups_of_kafka_are_problems(
+def test_old_records_of_kafka_are_a_problem_and_share_groups_are_none(
     source: Source, target: ChronikBroker, topic: str, tmp_path: Path
 ) -> None:
     source.create(topic, partitions=2)
@@ -300,7 +300,7 @@ def test_old_records_and_share_groups_of_kafka_are_problems(
     found = findings(target, source.broker.bootstrap, status=3)
 
     assert subjects(found, "problem", "records", "before Kafka 0.11") == [f"{topic} [1]"]
-    assert subjects(found, "problem", "groups", "state of share groups") == ["queue"]
+    assert "state of share groups" not in str(found)
     assert "format 1" in run(source.broker, "backup", "create", tmp_path / "move", "--topic", topic, status=1)[1]
 
 

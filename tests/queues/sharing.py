@@ -11,6 +11,7 @@ from confluent_kafka import AcknowledgeType, Message, ShareConsumer
 
 from support.batches import Batch
 from support.clusters import Cluster
+from support.codes import MOVING, SHARE_SESSION_LOST
 from support.deadline import PATIENCE_S, wait_until
 from support.exchange import error_codes
 from support.harness import Broker
@@ -90,8 +91,11 @@ class Queue:
     def produce(self, values: Iterable[bytes] | int, partition: int = 0) -> int:
         """Writes one batch of these values, or of so many, and returns its first offset."""
         given = [b"%d" % number for number in range(values)] if isinstance(values, int) else values
-        records = Batch(tuple(given), first_timestamp=int(time.time() * 1_000)).encode()
-        topics = [{"topicId": self.topic_id, "partitionData": [{"index": partition, "records": records}]}]
+        return self.append(Batch(tuple(given), first_timestamp=int(time.time() * 1_000)), partition)
+
+    def append(self, batch: Batch, partition: int = 0) -> int:
+        """Returns its first offset."""
+        topics = [{"topicId": self.topic_id, "partitionData": [{"index": partition, "records": batch.encode()}]}]
         answer = self.ask("Produce", lambda: self.leader(partition), acks=-1, timeoutMs=30_000, topicData=topics)
         (written,) = answer["responses"][0]["partitionResponses"]
         assert not written["errorCode"], written
@@ -233,6 +237,24 @@ def acquired(answer: Answer) -> list[Acquired]:
             one = one._replace(first=merged.pop().first)
         merged.append(one)
     return merged
+
+
+def has_succeeded(*codes: int) -> bool:
+    """An error that no kill explains fails."""
+    assert set(codes) <= {0, *MOVING, *SHARE_SESSION_LOST}, codes
+    return not any(codes)
+
+
+def try_fetch(member: Member, records: int) -> dict[int, int]:
+    """The delivery count of each offset that a fetch acquires. After an error the member opens a new session."""
+    with suppress(OSError):
+        answer = member.ask("ShareFetch", maxRecords=records, maxWaitMs=100, shareAcquireMode=RECORD_LIMIT)
+        if has_succeeded(*error_codes(answer)):
+            return {offset: one.count for one in acquired(answer) for offset in range(one.first, one.last + 1)}
+    member.vanish()
+    # The back-off of a client.
+    time.sleep(0.05)
+    return {}
 
 
 def take(consumer: ShareConsumer) -> list[Message]:

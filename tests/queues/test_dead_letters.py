@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import Consumer, Message, TopicPartition
 
 from queues.sharing import ACCEPT, REJECT, RELEASE, Member, Queue, kill_and_start
-from queues.test_share_commands import DEAD_LETTER_TOPIC, findings, run
+from queues.test_share_commands import DEAD_LETTER_TOPIC, ask, consume, findings, run
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
 from support.metrics import scrape
@@ -97,6 +97,50 @@ def test_a_record_waits_over_a_kill_until_its_dead_letter_can_be_written(servers
         assert member.acknowledge((3, 3, ACCEPT)) == 0
         queue.wait_drained()
     assert [(headers(one)["offset"], one.value()) for one in read(letters)] == [("1", b"1")]
+
+
+def test_a_copy_keeps_the_headers_of_its_record(one_node: Cluster, topic: str) -> None:
+    letters = Queue(one_node.bootstrap, f"dlq.{topic}", config=AGREES | {"max.message.bytes": 2_000})
+    queue, retry = with_dead_letters(one_node, topic), Queue(one_node.bootstrap, f"{topic}-retry")
+    own = [("task", b"resize"), ("task", None)]
+    for value, more in [("job", [(f"{HEADER}offset", b"77")]), (None, []), ("job", [("large", b"x" * 2_000)])]:
+        named = [{"name": name, "value": it and it.decode()} for name, it in own + more]
+        run(queue, "produce", topic, "--format", "json", json.dumps({"value": value, "headers": named}))
+    consume(queue, 3, "--acknowledge", "reject")
+    queue.wait_drained()
+    assert [it.headers()[7:] for it in read(letters)] == [own, own, []]
+    doomed = [{"name": topic, "partitions": [{"partitionIndex": 0, "offset": 3}]}]
+    queue.ask("DeleteRecords", queue.leader, topics=doomed, timeoutMs=30_000)
+
+    (row,) = ask(queue, "group", "redrive", queue.group, "--to", retry.topic, "--execute")
+    assert (row["originals"], row["copies"], row["missing"]) == (0, 2, 1)
+    assert [(it.value(), it.headers()) for it in read(retry)] == [(b"job", own), (None, own)]
+
+
+@pytest.mark.parametrize("has_copies", ["true", "false"])
+def test_redrive_selects_by_key_and_time_and_passes_over_nothing(
+    one_node: Cluster, topic: str, has_copies: str
+) -> None:
+    letters = Queue(one_node.bootstrap, f"dlq.{topic}", config=AGREES)
+    queue = with_dead_letters(one_node, topic, 1, **{"errors.deadletterqueue.copy.record.enable": has_copies})
+    retry = Queue(one_node.bootstrap, f"{topic}-retry")
+    run(queue, "produce", topic, "--key-separator", ":", "ada:1", "bob:2", "ada:3", "bob:4")
+    for _ in range(2):
+        consume(queue, 2, "--acknowledge", "reject")
+    queue.wait_drained()
+    since = f"@{read(letters)[2].timestamp()[1]}"
+
+    def copied(*more: str) -> list[int]:
+        before = len(read(retry))
+        run(queue, "group", "redrive", queue.group, "--to", retry.topic, "--execute", *more)
+        return [int(it.value()) for it in read(retry)[before:]]
+
+    assert copied("--key", "ada") == [1, 3]
+    assert copied("--since", since) == [3, 4]
+    assert copied("--since", since, "--key", "bob") == [4]
+    assert (copied(), copied("--key", "ada")) == ([1, 2, 3, 4], [])
+    queue.configure({"chronik.share.delay.ms": 600_000})
+    assert "waits for 10 min again" in run(queue, "group", "redrive", queue.group, "--to", topic).stderr
 
 
 def blocked(servers: Cluster) -> float:

@@ -20,11 +20,16 @@ DEADLINE_S = 600
 @pytest.fixture(scope="module")
 def program() -> Path:
     """The test binary of the package `kgo`."""
+    return build("kgo.test", ["test", "-c", "-vet=off"], "github.com/twmb/franz-go/pkg/kgo")
+
+
+def build(name: str, words: list[str], source: str | Path) -> Path:
+    """Runs `go` with these words, in the module of the client suite."""
     target = (REPOSITORY / "target/clients").resolve()
-    binary = target / "franz_go/kgo.test"
+    binary = target / "franz_go" / name
     caches = {"GOMODCACHE": str(target / "go/modules"), "GOCACHE": str(target / "go/build")}
     environment = os.environ | caches | {"GOFLAGS": "-modcacherw", "CGO_ENABLED": "0"}
-    command = [require_tool("go"), "test", "-c", "-vet=off", "-o", binary, "github.com/twmb/franz-go/pkg/kgo"]
+    command = [require_tool("go"), *words, "-o", binary, source]
     subprocess.run(command, cwd=REPOSITORY / "tests/clients/franz_go", env=environment, check=True, timeout=DEADLINE_S)
     return binary
 

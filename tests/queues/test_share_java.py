@@ -15,7 +15,7 @@ from support.clusters import Cluster
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.producing import transactional
 from support.reading import dotted
-from transactions.jvm import Jvm
+from transactions.jvm import Jvm, Program
 
 LOCK_MS = 3_000
 
@@ -28,9 +28,9 @@ class Delivery(NamedTuple):
 
 
 class JavaMember:
-    """A consumer in the JVM. It acknowledges explicitly, unless `config` says other."""
+    """A consumer in the JVM or in a like program. It acknowledges explicitly, unless `config` says other."""
 
-    def __init__(self, jvm: Jvm, name: str, queue: Queue, config: dict[str, object]):
+    def __init__(self, jvm: Program, name: str, queue: Queue, config: dict[str, object]):
         self.jvm, self.name = jvm, name
         base = {"bootstrap.servers": queue.bootstrap, "group.id": queue.group, "share.acknowledgement.mode": "explicit"}
         quick = {"fetch.max.wait.ms": 100, "reconnect.backoff.max.ms": 200}

@@ -11,12 +11,10 @@ from pathlib import Path
 import pytest
 
 from cluster.conftest import DISK_BYTES
-from queues.sharing import ACCEPT, RECORD_LIMIT, RELEASE, Member, Queue, acquired, commit, kill_and_start, take
+from queues.sharing import ACCEPT, RELEASE, Member, Queue, commit, has_succeeded, kill_and_start, take, try_fetch
 from support.clusters import Cluster
-from support.codes import MOVING, SHARE_SESSION_LOST
 from support.deadline import PATIENCE_S, wait_until
 from support.disks import HARSH, broker_on, cut_power, make_disk
-from support.exchange import error_codes
 from support.harness import SMALL_JOURNAL
 
 ROLES = ["leader", "coordinator", "state_coordinator"]
@@ -58,7 +56,7 @@ def test_ranges_and_delivery_counts_survive(servers: Cluster, topic: str, role: 
         counts: dict[int, int] = {}
 
         def has_all() -> bool:
-            counts.update(_try_fetch(member, 500))
+            counts.update(try_fetch(member, 500))
             return len(counts) >= 7
 
         wait_until("the unfinished records", PATIENCE_S, has_all)
@@ -103,12 +101,12 @@ def working(queue: Queue) -> Iterator[Callable[[], None]]:
     def work(member: Member) -> None:
         for turn in itertools.takewhile(lambda _: not is_over.is_set(), itertools.count()):
             asked_at = time.monotonic()
-            offsets = sorted(_try_fetch(member, 2))
+            offsets = sorted(try_fetch(member, 2))
             delivered.update(offsets)
             returned = [offset for offset in offsets if confirmed_at.get(offset, asked_at) < asked_at]
             assert not returned, f"{returned} were confirmed, and are delivered again"
             with suppress(OSError):
-                if offsets and _has_succeeded(member.acknowledge(*((offset, offset, ACCEPT) for offset in offsets))):
+                if offsets and has_succeeded(member.acknowledge(*((offset, offset, ACCEPT) for offset in offsets))):
                     confirmed_at.update(dict.fromkeys(offsets, time.monotonic()))
             if turn % 100 == 0:
                 member.heartbeat()
@@ -134,21 +132,3 @@ def working(queue: Queue) -> Iterator[Callable[[], None]]:
     for worker in workers:
         worker.result()
     assert delivered == set(range(written))
-
-
-def _has_succeeded(*codes: int) -> bool:
-    """An error that no kill explains fails."""
-    assert set(codes) <= {0, *MOVING, *SHARE_SESSION_LOST}, codes
-    return not any(codes)
-
-
-def _try_fetch(member: Member, records: int) -> dict[int, int]:
-    """The delivery count of each offset that a fetch acquires. After an error the member opens a new session."""
-    with suppress(OSError):
-        answer = member.ask("ShareFetch", maxRecords=records, maxWaitMs=100, shareAcquireMode=RECORD_LIMIT)
-        if _has_succeeded(*error_codes(answer)):
-            return {offset: one.count for one in acquired(answer) for offset in range(one.first, one.last + 1)}
-    member.vanish()
-    # The back-off of a client.
-    time.sleep(0.05)
-    return {}

@@ -42,6 +42,8 @@ class Batch:
     first_timestamp: int = FIRST_TIMESTAMP
     # Between the times of two records.
     step_ms: int = 1
+    # The time of each record, in place of steps.
+    timestamps: tuple[int, ...] = ()
     max_timestamp: int | None = None
     producer_id: int = -1
     producer_epoch: int = -1
@@ -57,11 +59,12 @@ class Batch:
             # A fixed time, so that both servers get the same.
             packer = zlib.compressobj(wbits=31)
             payload = packer.compress(payload) + packer.flush()
+        last_step = self.first_timestamp + (len(self.values) - 1) * self.step_ms
         checked = CHECKED.pack(
             self.attributes | (GZIP if self.compressed else 0),
             _else(self.last_offset_delta, len(self.values) - 1),
             self.first_timestamp,
-            _else(self.max_timestamp, self.first_timestamp + (len(self.values) - 1) * self.step_ms),
+            _else(self.max_timestamp, max(self.timestamps, default=last_step)),
             self.producer_id,
             self.producer_epoch,
             self.base_sequence,
@@ -79,7 +82,9 @@ class Batch:
         for number, (key, value, offset) in enumerate(zip(keys, self.values, offsets, strict=True)):
             fields = [
                 b"\0",
-                wire.varint(number * self.step_ms),
+                wire.varint(
+                    self.timestamps[number] - self.first_timestamp if self.timestamps else number * self.step_ms
+                ),
                 wire.varint(offset),
                 _bytes(key),
                 _bytes(value),

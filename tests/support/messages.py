@@ -220,10 +220,11 @@ def _versions(text: str) -> range:
 def _write_struct(
     fields: tuple[Field, ...], version: int, flexible: bool, body: dict[str, Any], place: str
 ) -> Iterator[bytes]:
-    unknown = set(body) - {field.name for field in fields}
+    # Chronik's own tagged fields have the names that a decoded answer gives them.
+    tags = {int(name.removeprefix("tag ")): raw for name, raw in body.items() if name.startswith("tag ")}
+    unknown = set(body) - {field.name for field in fields} - {f"tag {tag}" for tag in tags}
     if unknown:
         raise KeyError(f"{place} has no field {sorted(unknown)}")
-    tags = {}
     for field in fields:
         value = body.get(field.name, field.default_value())
         if version in field.tagged:

@@ -1,4 +1,4 @@
-"""Programs in Java that a test starts and kills, with the jars of a client suite."""
+"""Programs that a test starts and kills, such as those in Java with the jars of a client suite."""
 
 import select
 import subprocess
@@ -10,15 +10,11 @@ from support.harness import REPOSITORY, die_with_parent
 from support.kafka_tools import JVM_FLAGS
 
 
-class Jvm:
-    """`main` is a class or a source file. The output of all its lives is in `folder`."""
+class Program:
+    """A process in any language that answers lines. `log` has the errors of all its lives."""
 
-    def __init__(self, suite: str, folder: Path, main: str | Path, *arguments: object):
-        suites.build_or_skip(suite)
-        jars = REPOSITORY / "target/clients" / suite / "lib/*"
-        flags = [*JVM_FLAGS, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", f"-Djava.io.tmpdir={folder}"]
-        self._command = ["java", *flags, "-cp", *map(str, (jars, main, *arguments))]
-        self._log = folder / "java.log"
+    def __init__(self, log: Path, *command: object):
+        self._command, self._log = list(map(str, command)), log
         self._start()
 
     def check(self) -> None:
@@ -50,3 +46,13 @@ class Jvm:
             self._process = subprocess.Popen(
                 self._command, **pipes, text=True, start_new_session=True, preexec_fn=die_with_parent
             )
+
+
+class Jvm(Program):
+    """`main` is a class or a source file. The output of all its lives is in `folder`."""
+
+    def __init__(self, suite: str, folder: Path, main: str | Path, *arguments: object):
+        suites.build_or_skip(suite)
+        jars = REPOSITORY / "target/clients" / suite / "lib/*"
+        flags = [*JVM_FLAGS, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", f"-Djava.io.tmpdir={folder}"]
+        super().__init__(folder / "java.log", "java", *flags, "-cp", jars, main, *arguments)

@@ -1,5 +1,6 @@
 //! Consumer groups, share groups and streams groups.
 
+mod cancel;
 mod describe;
 mod lag;
 mod offsets;
@@ -7,6 +8,7 @@ mod redrive;
 mod reset;
 mod shared;
 mod streams;
+mod waiting;
 
 use chronik_client::{Client, ClientError, ClientResult, OrRefused, call_coordinator, described};
 use chronik_client_core::Target;
@@ -16,13 +18,15 @@ use chronik_protocol::messages::DeleteGroupsRequest;
 use serde::Serialize;
 
 use super::{Outcomes, outcome};
+pub use cancel::{Cancel, Cancelled};
 pub use describe::{Group, GroupMember, Position, describe};
 pub use lag::{GroupLag, Lags, lags};
 pub use offsets::{Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets, unread};
 pub use redrive::{Redrive, Redriven};
 pub use reset::{Move, ResetTo, TopicSelection, reset, reset_each, reset_shared};
-pub use shared::{Records, Unfinished, has_started};
+pub use shared::{Records, Stored, Unfinished, has_started};
 pub use streams::Tasks;
+pub use waiting::{BlockingKey, WaitingRecord};
 
 described! {
     /// A group in a list. Older brokers do not tell type and state.

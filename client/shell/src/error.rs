@@ -351,6 +351,10 @@ const ADVICE: &[(ErrorCode, &str)] = &[
         ". Raise max.message.bytes of the topic, or send less at once",
     ),
     (
+        ErrorCode::InvalidTimestamp,
+        ". Raise message.timestamp.after.max.ms of the topic, or message.timestamp.before.max.ms for old records",
+    ),
+    (
         ErrorCode::OffsetOutOfRange,
         ". Start at --offset earliest or latest",
     ),

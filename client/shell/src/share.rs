@@ -12,6 +12,7 @@ use chronik_protocol::messages::{ShareGroupHeartbeatRequest, StrBytes};
 use chronik_protocol::share::{
     AcknowledgementBatch, AcquiredRecords, CLOSING_EPOCH, ForgottenTopic, OPENING_EPOCH,
     RECORD_LIMIT, ShareAcknowledgeRequest, ShareFetchRequest, SharePartition, ShareTopic,
+    acknowledge,
 };
 
 use crate::client::Client;
@@ -162,6 +163,8 @@ impl ShareMember {
         }
         let epoch = session.take_epoch();
         let mut request = self.acknowledgement(epoch);
+        let mut types = (acknowledgement_batches.iter()).flat_map(|it| &it.acknowledge_types);
+        request.is_renew_ack = types.any(|it| *it == acknowledge::RENEW);
         request.topics = vec![ShareTopic {
             topic_id: self.topic_id,
             partitions: vec![SharePartition {

@@ -99,6 +99,11 @@ impl<'a> Writer<'a> {
         })
     }
 
+    /// For other calls in between.
+    pub const fn client(&mut self) -> &mut Client {
+        self.client
+    }
+
     /// Refuses a partition that the topic lacks, before a record for it is added.
     ///
     /// # Errors
@@ -159,7 +164,9 @@ impl<'a> Writer<'a> {
         Ok(written)
     }
 
-    fn partition_of(&self, record: &NewRecord<'_>) -> PartitionIndex {
+    /// Where a record would go now.
+    #[must_use]
+    pub fn partition_of(&self, record: &NewRecord<'_>) -> PartitionIndex {
         let named = record.partition.or(self.options.partition);
         named.unwrap_or_else(|| self.partitioner.choose(record.key))
     }

@@ -144,7 +144,7 @@ fn carry_out(
     Work::new(("restored", "groups"), None)
         .run(&plan.groups, &others, |cluster, it| commit(it, cluster))?;
     for group in &plan.share_groups {
-        groups::restore(group, cluster)?;
+        notes.extend(groups::restore(group, cluster)?);
     }
     // The second pass checks every end, and mends a log that has lost records while the others were filled.
     for _pass in 0..2 {

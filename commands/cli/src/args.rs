@@ -21,8 +21,9 @@ use crate::config::{ChangeArgs, RevertArgs};
 use crate::consume::ConsumeArgs;
 use crate::dump_log::DumpLogArgs;
 use crate::lists::{GroupListArgs, TopicListArgs};
-use crate::produce::InputArgs;
+use crate::produce::{InputArgs, parse_delay_ms};
 use crate::quota::QuotaCommand;
+use crate::relay::RelayArgs;
 use crate::schema::{EncodeArgs, SchemaArgs};
 use crate::search::SearchArgs;
 use crate::terminal::Confirmation;
@@ -250,6 +251,9 @@ pub struct ProduceArgs {
     /// Header of every record, repeatable.
     #[arg(short = 'H', long = "header", value_name = "NAME=VALUE")]
     pub headers: Vec<KeyValue>,
+    /// Give each record a timestamp this far ahead, like 10m. Only share groups with chronik.share.delay.ms wait for it.
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = parse_delay_ms)]
+    pub delay: Option<i64>,
     /// Which replicas must have a batch before it counts as written.
     #[arg(long, value_enum, default_value_t)]
     pub acks: Acks,
@@ -288,14 +292,18 @@ pub enum GroupCommand {
         /// Groups to show.
         #[arg(required = true, value_name = "GROUP")]
         groups: Vec<String>,
-        /// Of a share group, also list the unfinished records with holder, attempts and time left.
+        /// Of a share group, also list who holds which records, which are due next, and the keys that block most.
         #[arg(long)]
         records: bool,
     },
     /// Move the committed offsets of a group without members; without --execute, show what would be.
     ResetOffsets(GroupResetArgs),
+    /// Keep a share group from getting some records; without --execute, check that it can be done.
+    Cancel(crate::group::CancelArgs),
     /// Copy the records behind the dead letters of a share group to a topic; without --execute, count them.
     Redrive(RedriveArgs),
+    /// Copy each record to another topic when it is due in a share group, so that any consumer gets delayed records.
+    Relay(RelayArgs),
     /// Delete groups without members, with their offsets.
     Delete {
         /// Groups to delete.
@@ -338,6 +346,12 @@ pub struct RedriveArgs {
     /// Also take the dead letters that an earlier redrive has taken.
     #[arg(short = 'b', long)]
     pub from_beginning: bool,
+    /// Only the records with this key. Such a run does not remember what it has taken.
+    #[arg(short, long)]
+    pub key: Option<String>,
+    /// Only the records that were given up since this time, like 2h or 2026-03-01T12:30. Such a run does not remember what it has taken.
+    #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time_ms)]
+    pub since: Option<i64>,
     /// Do it.
     #[arg(long)]
     pub execute: bool,

@@ -2,11 +2,10 @@
 
 mod args;
 mod decoding;
-mod share;
+pub(crate) mod share;
 
 use std::collections::BTreeMap;
 use std::io::Write;
-use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use chronik_admin::groups::{ResetTo, TopicSelection};
@@ -19,17 +18,14 @@ use chronik_model::batch::{
 };
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{IntoBTree, NodeId, Offset, PartitionIndex, TopicName};
-use chronik_runtime::signals::{self, StopSignal};
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat};
-use crate::output::{tell, warn};
+use crate::output::warn;
 use crate::record_format::write_record;
+use crate::stop;
 use decoding::Decoding;
 
 pub use args::{Acknowledge, ConsumeArgs};
-
-/// The signal that has asked a member of a group to stop.
-static SIGNAL: OnceLock<StopSignal> = OnceLock::new();
 
 /// Runs `consume` until its count, its end or its timeout is reached; for ever without any of them.
 pub(crate) fn run(
@@ -38,26 +34,10 @@ pub(crate) fn run(
     globals: &GlobalArgs,
     out: &mut dyn Write,
 ) -> ClientResult<()> {
-    // A member commits and leaves first. A second signal, or a full pipe or silent broker, ends it without that.
-    let patience = client.timeout();
-    let stop = move |signal: StopSignal| {
-        SIGNAL.get_or_init(|| signal);
-        std::thread::spawn(move || {
-            std::thread::sleep(patience);
-            signal.end_process()
-        });
-    };
-    if args.group.is_some() && signals::on_stop(stop).is_err() {
-        warn("signals can not be caught, so Ctrl-C will not leave the group");
+    if args.group.is_some() {
+        stop::catch_signals(client.timeout());
     }
-    let consumed = consume(args, client, globals, out);
-    let Some(signal) = SIGNAL.get() else {
-        return consumed;
-    };
-    if let Some(error) = consumed.err().filter(|it| !it.is_broken_pipe()) {
-        tell(&error);
-    }
-    signal.end_process()
+    stop::finish(consume(args, client, globals, out))
 }
 
 fn consume(
@@ -486,7 +466,7 @@ impl Consumer<'_> {
 
 /// Whether nothing more is to be printed.
 fn is_done(args: &ConsumeArgs, printed: u64) -> bool {
-    SIGNAL.get().is_some() || args.count.is_some_and(|count| printed >= count)
+    stop::is_asked() || args.count.is_some_and(|count| printed >= count)
 }
 
 /// Running out of time is a failure only for those who wanted a number of records.

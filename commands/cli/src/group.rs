@@ -1,28 +1,51 @@
-//! `group list|describe|reset-offsets|redrive|delete|delete-offsets`.
+//! `group list|describe|reset-offsets|cancel|redrive|relay|delete|delete-offsets`.
 
 use std::fs::File;
 use std::io::Read;
+use std::ops::RangeInclusive;
 use std::path::Path;
 
-use chronik_admin::groups::{self, Group, Move, Position, Redrive};
+use chronik_admin::groups::{self, Cancel, Group, Move, Position, Redrive};
 use chronik_client::calls::CommittedOffset;
-use chronik_client::{Client, ClientError, ClientResult, plain};
-use serde_json::json;
+use chronik_client::{Client, ClientError, ClientResult, now_ms, parse_topic, plain};
+use chronik_model::{PartitionIndex, TopicName, calendar};
+use serde_json::{Value, json};
 
-use crate::args::{GroupCommand, GroupResetArgs, RedriveArgs};
+use crate::args::{GlobalArgs, GroupCommand, GroupResetArgs, RedriveArgs, parse_non_empty};
 use crate::output::{Output, of_outcomes, unless_dry, warn};
 use crate::table::Table;
 use crate::terminal::Prompt;
-use crate::text;
+use crate::{relay, text};
 
 /// A file of offsets is smaller.
 const MAX_FILE_BYTES: u64 = 64 << 20;
 const DRY_RUN: &str = "\nNothing was changed. Add --execute to do it.";
 
+/// Arguments of `group cancel`.
+#[derive(Debug, Clone, clap::Args)]
+pub struct CancelArgs {
+    /// The share group.
+    #[arg(value_parser = parse_non_empty)]
+    pub group: String,
+    /// Topic of the records.
+    #[arg(long, value_parser = parse_topic)]
+    pub topic: TopicName,
+    /// Their partition.
+    #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
+    pub partition: i32,
+    /// One offset, or the first and the last (3-5).
+    #[arg(long, value_name = "FIRST[-LAST]", value_parser = Cancel::parse_offsets)]
+    pub offsets: RangeInclusive<i64>,
+    /// Do it.
+    #[arg(long)]
+    pub execute: bool,
+}
+
 /// Runs a `group` command.
 pub(crate) fn run(
     command: &GroupCommand,
     client: &mut Client,
+    globals: &GlobalArgs,
     prompt: Option<Prompt<'_>>,
 ) -> ClientResult<Output> {
     match command {
@@ -33,14 +56,26 @@ pub(crate) fn run(
             if *records {
                 described.iter().try_for_each(check_records)?;
             }
-            let described = described.iter().map(|it| description(it, *records));
+            let described = described.iter().map(|it| description(client, it, *records));
             Ok(Output::list(described.collect()))
         }
         GroupCommand::ResetOffsets(args) => {
             let moves = reset(args, client)?;
             Ok(Output::from(Table::of(&moves)).note_if(!args.execute, DRY_RUN))
         }
+        GroupCommand::Cancel(args) => {
+            let cancel = Cancel {
+                group: args.group.clone(),
+                topic: args.topic.clone(),
+                partition: PartitionIndex(args.partition),
+                offsets: args.offsets.clone(),
+                execute: args.execute,
+            };
+            let rows = [cancel.run(client)?];
+            Ok(Output::from(Table::of(&rows)).note_if(!args.execute, DRY_RUN))
+        }
         GroupCommand::Redrive(args) => redrive(args, client),
+        GroupCommand::Relay(args) => relay::run(args, client, globals).map(|()| Output::streamed()),
         GroupCommand::Delete { groups, dry_run } => {
             let check = |it: &String| (it.clone(), groups::check_deletion(client, it));
             let outcomes = match dry_run {
@@ -100,9 +135,17 @@ fn redrive(args: &RedriveArgs, client: &mut Client) -> ClientResult<Output> {
         from: args.from.clone(),
         to: args.to.clone(),
         from_beginning: args.from_beginning,
+        key: args.key.clone().map(String::into_bytes),
+        since_ms: args.since,
         execute: args.execute,
     };
     let counts = redrive.run(client)?;
+    if let Some(delay_ms) = redrive.delay_ms(client) {
+        let (group, delay) = (&args.group, age(delay_ms));
+        warn(&format!(
+            "a copy has the present time, so in group {group} it waits for {delay} again (chronik.share.delay.ms)"
+        ));
+    }
     Ok(Output::from(Table::of(&counts)).note_if(!args.execute, DRY_RUN))
 }
 
@@ -125,10 +168,16 @@ fn check_records(group: &Group) -> ClientResult<()> {
             "the records of {name} in {untold} of its partitions are left out: their leaders do not tell them"
         ));
     }
+    let unlisted = group.unlisted_waiting();
+    if unlisted > 0 {
+        warn(&format!(
+            "{unlisted} waiting records of {name} are left out: a new leader looks for them once a member fetches"
+        ));
+    }
     Ok(())
 }
 
-fn description(group: &Group, with_records: bool) -> Output {
+fn description(client: &mut Client, group: &Group, with_records: bool) -> Output {
     let mut result = json!(group);
     let mut lines = vec![
         format!("group     {}", group.group),
@@ -154,18 +203,38 @@ fn description(group: &Group, with_records: bool) -> Output {
         lines.extend(members(&["member", "process", "host", "active", "standby"]));
     }
     if with_records {
-        let records = Vec::from_iter(group.records());
-        result["records"] = json!(records);
-        let table = Table::new(&records)
-            .fields(&["topic", "partition", "first", "last", "state", "attempts"])
-            .column("left", |it| it.left_ms.map(age))
-            .fields(&["member", "client_id"]);
-        lines.extend(table.paragraph());
+        lines.extend(record_tables(client, group, &mut result));
     }
     let failures = Vec::from_iter(group.partitions.iter().filter_map(dead_letter_failure));
     lines.extend((!failures.is_empty()).then(String::new));
     lines.extend(failures);
     Output::new(result, lines)
+}
+
+/// It adds their rows to `result`.
+fn record_tables(client: &mut Client, group: &Group, result: &mut Value) -> Vec<String> {
+    // Describe on the topic is enough for the rest.
+    let left_out = |error| warn(&format!("waiting records or keys are left out: {error}"));
+    let records = Vec::from_iter(group.records());
+    let due = group.next_due(client).map_err(left_out).unwrap_or_default();
+    let keys = (group.blocking_keys(client).map_err(left_out)).unwrap_or_default();
+    result["records"] = json!(records);
+    result["next_due"] = json!(due);
+    result["blocking_keys"] = json!(keys);
+    let records = Table::new(&records)
+        .fields(&["topic", "partition", "first", "last", "state", "attempts"])
+        .column("left", |it| it.left_ms.map(age))
+        .fields(&["member", "client_id"]);
+    let due = Table::new(&due)
+        .fields(&["topic", "partition", "offset"])
+        .column("due", |it| calendar::format(it.due_ms))
+        .fields(&["key"]);
+    [
+        records.paragraph(),
+        due.paragraph(),
+        Table::of(&keys).paragraph(),
+    ]
+    .concat()
 }
 
 fn queue_table(partitions: &[Position]) -> Table<'_, Position> {
@@ -176,7 +245,16 @@ fn queue_table(partitions: &[Position]) -> Table<'_, Position> {
         .column("oldest", |it| {
             it.unfinished.as_ref()?.oldest_age_ms.map(age)
         })
-        .fields(&["held", "delayed", "expired"])
+        .fields(&["held", "delayed", "expired", "given_up", "waiting"])
+        .column("next", |it| {
+            Some(
+                match it.stored.as_ref()?.next_due_ms?.saturating_sub(now_ms()) {
+                    ..=0 => "due".to_owned(),
+                    left_ms => age(left_ms),
+                },
+            )
+        })
+        .fields(&["blocked"])
 }
 
 fn dead_letter_failure(position: &Position) -> Option<String> {

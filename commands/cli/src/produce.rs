@@ -1,11 +1,14 @@
 //! `produce`: records from arguments or lines.
 
+mod delay;
 mod json;
 
 use std::io::{BufRead, BufReader, Read, Write};
 
 use chronik_admin::records;
-use chronik_client::{Client, ClientError, ClientResult, NewRecord, WriteOptions, Writer, Written};
+use chronik_client::{
+    Client, ClientError, ClientResult, NewRecord, WriteOptions, Writer, Written, now_ms,
+};
 use encoding_rs::Encoding;
 use serde_json::json;
 
@@ -15,6 +18,7 @@ use crate::schema::Encoder;
 use crate::text;
 use json::Record;
 
+pub(crate) use delay::parse_delay_ms;
 pub use json::InputArgs;
 
 /// Runs `produce`; `input` is read when there are no values among the arguments.
@@ -45,10 +49,14 @@ pub(crate) fn run(
         format: globals.output,
         verbose: args.verbose,
         out: Some(out),
+        delay_ms: args.delay,
         oldest_ms: None,
     };
     if is_new {
         tell(&format_args!("created topic {}", args.topic));
+    }
+    if let Some(delay_ms) = args.delay {
+        delay::check(producer.writer.client(), &args.topic, delay_ms)?;
     }
     let written = match feed(args, &source, input, &mut producer) {
         // What stands before the faulty line is sent, so that its number says where to go on.
@@ -262,6 +270,8 @@ struct Producer<'a> {
     verbose: bool,
     /// `None` once nobody reads any more, which is no reason to write less.
     out: Option<&'a mut dyn Write>,
+    /// With it, a record's own timestamp does not count.
+    delay_ms: Option<i64>,
     /// Of the records that have brought a timestamp.
     oldest_ms: Option<i64>,
 }
@@ -278,14 +288,16 @@ impl Producer<'_> {
             checked
                 .map_err(|why| faulty(&format!("{} can not keep its partition: {why}", place())))?;
         }
+        let due_ms = self.delay_ms.map(|ms| now_ms() + ms);
+        let timestamp_ms = due_ms.or(record.timestamp_ms);
         // -1 stands for no timestamp.
-        let timestamp_ms = record.timestamp_ms.filter(|ms| *ms >= 0);
-        self.oldest_ms = self.oldest_ms.into_iter().chain(timestamp_ms).min();
+        let real_ms = timestamp_ms.filter(|ms| *ms >= 0);
+        self.oldest_ms = self.oldest_ms.into_iter().chain(real_ms).min();
         let record = NewRecord {
             key: record.key.as_deref(),
             value: record.value.as_deref(),
             headers: &record.header_views(),
-            timestamp_ms: record.timestamp_ms,
+            timestamp_ms,
             partition: record.partition,
         };
         let written = self.writer.add_numbered(number, &record)?;

@@ -70,7 +70,9 @@ fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -
         ClientCommand::Export(args) => apply::export(args, client),
         ClientCommand::Cluster(command) => cluster::run(command, client, globals),
         ClientCommand::DumpLog(args) => dump_log::run(args, format, out).map(streamed),
-        ClientCommand::Group(command) => group::run(command, client, Prompt::new(format, out)),
+        ClientCommand::Group(command) => {
+            group::run(command, client, globals, Prompt::new(format, out))
+        }
         ClientCommand::Produce(args) => {
             produce::run(args, client, io::stdin().lock(), globals, out).map(streamed)
         }

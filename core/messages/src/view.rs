@@ -149,6 +149,12 @@ impl ClusterView {
         self.image.level() >= chronik_model::Form::InternalTopic(crate::SHARE_STATE_TOPIC).level()
     }
 
+    /// Whether the state of share groups may have waiting, cancelled and lost records, and the ends of back-offs.
+    #[must_use]
+    pub fn has_share_supplements(&self) -> bool {
+        self.image.level() >= chronik_model::Form::Tag(85, 10_001).level()
+    }
+
     /// The effective settings of a share group. Those of a group with overrides are resolved anew with each call.
     #[must_use]
     pub fn share_config(&self, group_id: &str) -> Cow<'_, ShareConfig> {

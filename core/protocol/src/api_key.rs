@@ -151,6 +151,8 @@ api_keys! {
     Remote = 10_012 flexible NEVER,
     Shares = 10_013 flexible NEVER,
     Clients = 10_014 flexible NEVER,
+    ShareDetails = 10_015 flexible NEVER,
+    CancelRecords = 10_016 flexible NEVER,
 }
 
 impl ApiKey {

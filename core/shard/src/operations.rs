@@ -117,6 +117,12 @@ impl Shard {
                 let described = shares.describe(now.mono, &self.replicas, &key, stored_start);
                 described.map(Some)
             }
+            PartitionOp::CancelShare(cancel) => {
+                let (key, span) = (key_of(&cancel.0, partition), cancel.1);
+                let taken =
+                    self.with_shares(now, out, |it, cx| it.cancel_records(asker, &key, span, cx));
+                taken.map(|()| None)
+            }
             PartitionOp::Producers => self.replicas.producers(slot),
             PartitionOp::WriteMarker(_) => panic!("a marker finds its partition by itself"),
             PartitionOp::Restore(batches) => self.replicas.restore(asker, slot, &batches),

@@ -1,14 +1,17 @@
-//! The share-partitions that this shard leads. Each is loaded by its group's first fetch, and dropped when no member uses it.
+//! The share-partitions that this shard leads. Each is loaded by its group's first fetch, and dropped when no member uses it
+//! and no record waits for its time.
 //!
 //! Whatever happens to one *touches* it. At the end of the step each touched one is reviewed: fetches are woken, a write
 //! becomes due, its timer is set, or it is dropped. A shard without any has no deadline, and nothing to review.
 
 mod acquire;
 mod bounds;
+mod cancels;
 mod dead_letters;
 mod line;
 mod load;
 mod questions;
+mod scans;
 #[cfg(test)]
 mod tests;
 mod writes;
@@ -21,19 +24,21 @@ use chronik_messages::{
     DescribedShare, PartitionAnswer, ShardReply, ShareMember, ShareReply, ShareRequest, Ticket,
 };
 use chronik_model::usage::tree_bytes;
-use chronik_model::{ErrorCode, Mono, Offset, TopicPartition, mutant};
-use chronik_share::partition::{Counters, SharePartition};
+use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition, mutant};
+use chronik_share::partition::{Counters, PartitionView, SharePartition};
 use chronik_share::state::{ShareKey, StateEpoch};
 use chronik_share::window::Windows;
 use rustc_hash::FxHashMap;
 
 use self::acquire::Asking;
 use self::bounds::Bounds;
+use self::cancels::Cancel;
 use self::dead_letters::Mail;
 pub(crate) use self::dead_letters::{Posted, append_letters};
 use self::line::{Line, Waiter};
 pub(crate) use self::questions::OWN_FRONTEND;
 use self::questions::Question;
+use self::scans::Scans;
 use self::writes::{Answers, ParkedAck};
 use crate::ShardOutputs;
 use crate::features::ShareContext;
@@ -43,6 +48,8 @@ use crate::state_calls::{StateCaller, StateCalls};
 /// A share-partition that nobody asks for is dropped after this time, even if a session is open. It is far shorter than the
 /// time after which a silent member leaves its group, so a reset of offsets finds no old state in memory.
 const IDLE_MS: i64 = 10_000;
+/// Time between two lines in the log about the records that one share-partition gives up.
+const TELL_EVERY_MS: i64 = 60_000;
 
 /// What a shard keeps for share groups.
 #[derive(Debug, Default)]
@@ -62,6 +69,8 @@ pub(crate) struct Shares {
     /// The reads and lookups that have no answer yet, by their numbers.
     questions: BTreeMap<u64, Question>,
     windows: Windows,
+    /// The numbers of those with records that wait for their time. They share the memory for that.
+    with_waiting: BTreeSet<u64>,
     answers: Answers,
     timers: BTreeSet<(Mono, ShareKey)>,
     /// No window and no answer expires before this.
@@ -86,6 +95,7 @@ struct Hosted {
     /// The fetches that were parked for its load or its read.
     parked: Vec<Ticket>,
     line: Line,
+    cancels: Vec<Cancel>,
     /// The read or the lookup that is under way.
     question: Option<u64>,
     /// Nothing is read or looked up before this.
@@ -113,7 +123,7 @@ enum Phase {
 struct Loaded {
     machine: SharePartition,
     state_epoch: StateEpoch,
-    /// No record is lent before this change is confirmed: it stores the first start offset.
+    /// No record is lent before this change is confirmed. It stores the first start offset, or shows that there was no reset.
     opens_with: u64,
     /// The last change that a write has.
     sent: u64,
@@ -122,6 +132,9 @@ struct Loaded {
     /// By their changes.
     acks: VecDeque<ParkedAck>,
     mail: Mail,
+    scans: Scans,
+    /// How many records it had given up when the operator last heard of that, and when the next line may follow.
+    told_given_up: (u64, Mono),
 }
 
 /// A pause after a question that brought nothing.
@@ -133,10 +146,12 @@ struct Rest {
 }
 
 impl Shares {
-    /// About what the share-partitions take while no record is in flight.
+    /// About what the share-partitions take, without the ranges of their records in flight.
     pub(crate) fn memory_bytes(&self) -> usize {
         let each = size_of::<Loaded>() + tree_bytes::<(Arc<str>, Mono)>(1);
-        tree_bytes::<(ShareKey, Hosted)>(self.hosted.len()) + self.hosted.len() * each
+        let loaded = self.hosted.values().filter_map(Hosted::loaded);
+        let scanned: usize = loaded.map(|it| it.machine.memory_bytes()).sum();
+        tree_bytes::<(ShareKey, Hosted)>(self.hosted.len()) + self.hosted.len() * each + scanned
     }
 
     /// Whether [`Self::settle`] has anything to look at.
@@ -222,7 +237,8 @@ impl Shares {
         let bounds = replicas.share_bounds(key.partition)?;
         let loaded = self.hosted.get(key).and_then(Hosted::loaded);
         let view = loaded.map(|it| it.machine.view(now));
-        let start = view.as_ref().map_or(stored_start, |it| it.start);
+        let first_unfinished = |it: &PartitionView| it.ranges.first().map_or(it.end, |it| it.first);
+        let start = view.as_ref().map_or(stored_start, first_unfinished);
         let ahead = replicas
             .ahead_of(key.partition, start)
             .filter(|_| start.0 >= 0);
@@ -294,7 +310,7 @@ impl Shares {
     fn touch_waited_for(&mut self, partition: TopicPartition) {
         for key in keys_of(&self.groups, partition) {
             let hosted = self.hosted.get_mut(&key);
-            if let Some(hosted) = hosted.filter(|it| it.line.wants_news()) {
+            if let Some(hosted) = hosted.filter(|it| it.line.wants_news() || it.is_scanned()) {
                 hosted.touch(&key, &mut self.touched);
             }
         }
@@ -344,7 +360,15 @@ impl Shares {
         let Some(hosted) = self.hosted.get_mut(&key) else {
             return;
         };
+        hosted.review_cancels(cx.now.mono, cx.out);
+        // Parked fetches go first, or a scan could push the batches that they have waited for out of memory.
+        if hosted.is_scanned() && (hosted.parked.is_empty() || hosted.is_worth_waiting(cx.now.mono))
+        {
+            self.scan(&key, cx);
+        }
+        let hosted = self.hosted.get_mut(&key).expect("a scan drops nothing");
         hosted.is_touched = false;
+        hosted.tell_given_up(cx.now.mono, &key, cx);
         let has_rested = hosted.rest.take_if(|it| it.until <= cx.now.mono).is_some();
         if has_rested && matches!(hosted.phase, Phase::Seeking { .. }) {
             return self.seek_start(&key, cx);
@@ -354,10 +378,10 @@ impl Shares {
             return hosted.touch(&key, &mut self.touched);
         }
         if hosted.is_unused(cx.now.mono) {
-            if hosted.blocked_dead_letters() == 0 {
+            if hosted.blocked_dead_letters() == 0 && !hosted.has_waiting() {
                 return self.unload(cx.state_calls, &key, ErrorCode::NotLeaderOrFollower, cx.out);
             }
-            // It stays to show its dead letters and to write them, until its offsets are reset or deleted.
+            // It stays for its dead letters or its waiting records, until its offsets are reset or deleted.
             hosted.check_state_epoch(cx.now.mono, cx.state_calls, &key);
         }
         let has_released = |it: &SharePartition| it.counters().released > 0;
@@ -367,7 +391,7 @@ impl Shares {
         {
             hosted.line.wake_one(&mut self.waiters, cx.out);
         }
-        let at = hosted.deadline(cx.now.mono);
+        let at = hosted.deadline(cx.now);
         if hosted.armed.is_none_or(|armed| at < armed) {
             if let Some(armed) = hosted.armed.replace(at) {
                 self.timers.remove(&(armed, key.clone()));
@@ -398,6 +422,10 @@ impl Shares {
             self.timers.remove(&(armed, key.clone()));
         }
         self.windows.remove(hosted.number);
+        self.with_waiting.remove(&hosted.number);
+        for cancel in hosted.cancels {
+            out.answer(cancel.asker, PartitionAnswer::Failed(error));
+        }
         self.resumed.extend(hosted.parked);
         hosted.line.wake_all(&mut self.waiters, out);
         if let Phase::Loaded(loaded) = hosted.phase {
@@ -432,6 +460,34 @@ impl Hosted {
 
     fn machine_mut(&mut self) -> Option<&mut SharePartition> {
         self.loaded_mut().map(|it| &mut it.machine)
+    }
+
+    fn is_scanned(&self) -> bool {
+        self.loaded().is_some_and(|it| it.machine.is_scanned())
+    }
+
+    fn has_waiting(&self) -> bool {
+        self.loaded().is_some_and(|it| it.machine.has_waiting())
+    }
+
+    /// Logs that records have used up their attempts in a group without dead letters.
+    fn tell_given_up(&mut self, now: Mono, key: &ShareKey, cx: &mut ShareContext<'_>) {
+        let Some(loaded) = self.loaded_mut() else {
+            return;
+        };
+        let (count, (told, next_at)) = (loaded.machine.counters().discarded, loaded.told_given_up);
+        if count > told && next_at <= now {
+            loaded.told_given_up = (count, now.plus_ms(TELL_EVERY_MS));
+            let topic = cx.replicas.view().image.topic(key.partition.topic_id);
+            cx.out.warnings.push(format!(
+                "share group {:?} has given up {} records of {}-{} at share.delivery.count.limit. To keep such records, set \
+                 errors.deadletterqueue.topic.name on the group",
+                key.group,
+                count - told,
+                topic.map_or("", |it| it.name.as_str()),
+                key.partition.partition.0
+            ));
+        }
     }
 
     fn blocked_dead_letters(&self) -> u64 {
@@ -483,15 +539,19 @@ impl Hosted {
                     && !machine.is_busy()
             }
         };
-        is_over && self.parked.is_empty() && self.line.is_empty()
+        is_over && self.parked.is_empty() && self.line.is_empty() && self.cancels.is_empty()
     }
 
     /// When it has to be reviewed again at the latest.
-    fn deadline(&self, now: Mono) -> Mono {
+    fn deadline(&self, time: Now) -> Mono {
+        let now = time.mono;
         let idle_at = Some(self.used_at.plus_ms(IDLE_MS)).filter(|at| now < *at);
         let times = [
             self.loaded().and_then(|it| it.machine.deadline()),
             self.loaded().and_then(|it| it.mail.deadline()),
+            self.loaded().and_then(|it| it.machine.due_at(time)),
+            self.loaded().and_then(|it| it.scans.deadline(now)),
+            self.cancels.first().map(|it| it.deadline),
             self.rest.map(|it| it.until),
             Some(self.patient_until).filter(|at| now < *at && self.open().is_none()),
         ];

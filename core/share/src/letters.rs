@@ -1,6 +1,6 @@
 //! A batch of dead letters (KIP-1191).
 
-use chronik_model::batch::{self, BatchBuilder, BatchSpec, BatchView, Header};
+use chronik_model::batch::{self, BatchBuilder, BatchSpec, BatchView, Header, RecordView};
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::config::{TopicCompression, TopicConfig};
 use chronik_model::{Offset, PartitionIndex};
@@ -13,7 +13,9 @@ const USUAL_BATCH_BYTES: usize = 1 << 20;
 const MOST_RECORD_BYTES: usize = 16 << 20;
 /// The most that the lengths and numbers of a record take, and those of a header.
 const RECORD_FRAMING_BYTES: usize = 32;
-const HEADER_FRAMING_BYTES: usize = 6;
+const HEADER_FRAMING_BYTES: usize = 8;
+/// The headers that say where a record is from begin with this. A record that was a dead letter before loses its own.
+const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
 /// Of a record in a damaged batch.
 const NO_TIMESTAMP: i64 = -1;
 
@@ -56,7 +58,7 @@ struct Filling<'a> {
 
 impl Sender<'_> {
     /// The letters for the `dead` records in `batches`, which are all that the log has from `from` on, up to some batch.
-    /// A record that is too large or can not be read goes without key and value.
+    /// A record that is too large or can not be read goes without key, value and headers.
     ///
     /// # Errors
     /// Why not even one letter can be made.
@@ -122,7 +124,7 @@ impl Filling<'_> {
         if wanted.clone().next().is_some() && self.copy(batch).is_none() {
             let offsets = wanted.flat_map(|it| it.start.0..it.end.0);
             for offset in offsets.map(Offset) {
-                self.add((offset, NO_TIMESTAMP), None, None);
+                self.add((offset, NO_TIMESTAMP), None);
             }
         }
         if !self.is_full {
@@ -138,20 +140,15 @@ impl Filling<'_> {
             most_record_bytes,
         );
         let batch = batch::verify(batch.bytes()).ok()?;
-        let add = |_, record: &batch::RecordView<'_>| {
-            self.add((record.offset, record.timestamp), record.key, record.value);
+        let add = |_, record: &RecordView<'_>| {
+            self.add((record.offset, record.timestamp), Some(record));
             !self.is_full
         };
         batch::each_record(&batch, &mut Decompressor::new(), limits, add).ok()
     }
 
     /// Adds the letter for a record, if that is dead and there is room.
-    fn add(
-        &mut self,
-        (offset, timestamp_ms): (Offset, i64),
-        key: Option<&[u8]>,
-        value: Option<&[u8]>,
-    ) {
+    fn add(&mut self, (offset, timestamp_ms): (Offset, i64), record: Option<&RecordView<'_>>) {
         let place = self.dead.partition_point(|it| it.span.end <= offset);
         let range = self.dead.get(place).filter(|it| it.span.contains(&offset));
         let Some(range) = range.filter(|_| offset >= self.next && !self.is_full) else {
@@ -173,26 +170,41 @@ impl Filling<'_> {
             ("__dlq.errors.message", message),
             ("__dlq.errors.timestamp", &timestamp),
         ];
-        let headers = texts
-            .iter()
-            .map(|it| it.0.len() + it.1.len() + HEADER_FRAMING_BYTES);
-        let bare_bytes = RECORD_FRAMING_BYTES + headers.sum::<usize>();
-        let whole_bytes = bare_bytes + key.iter().chain(&value).map(|it| it.len()).sum::<usize>();
-        let empty_bytes = BatchBuilder::new(BatchSpec::default()).size_bytes();
-        let (key, value, bytes) = match sender.copies_record {
-            true if empty_bytes + whole_bytes <= self.max_bytes => (key, value, whole_bytes),
-            true | false => (None, None, bare_bytes),
-        };
-        let has_room = self.builder.record_count() == 0
-            || self.builder.size_bytes() + bytes <= self.max_bytes.min(USUAL_BATCH_BYTES);
-        let headers = texts.map(|(key, value)| Header {
+        let mut headers = Vec::from(texts.map(|(key, value)| Header {
             key: key.as_bytes(),
             value: Some(value.as_bytes()),
-        });
+        }));
+        let mut bytes =
+            RECORD_FRAMING_BYTES + headers.iter().copied().map(header_bytes).sum::<usize>();
+        let empty_bytes = BatchBuilder::new(BatchSpec::default()).size_bytes();
+        // A copy is whole, or there is none: nobody could tell that it lacks its headers.
+        let fits = |it: &&RecordView<'_>| empty_bytes + bytes + copy_bytes(it) <= self.max_bytes;
+        let copied = record.filter(|_| sender.copies_record).filter(fits);
+        if let Some(record) = copied {
+            bytes += copy_bytes(record);
+            headers.extend(own_headers(record));
+        }
+        let (key, value) = copied.map_or((None, None), |it| (it.key, it.value));
+        let has_room = self.builder.record_count() == 0
+            || self.builder.size_bytes() + bytes <= self.max_bytes.min(USUAL_BATCH_BYTES);
         self.is_full =
             !has_room || (self.builder.append(sender.now_ms, key, value, &headers)).is_err();
         self.next = if self.is_full { offset } else { offset.next() };
     }
+}
+
+fn own_headers<'a>(record: &RecordView<'a>) -> impl Iterator<Item = Header<'a>> + use<'a> {
+    (record.headers).filter(|it| !it.key.starts_with(HEADER_PREFIX))
+}
+
+/// The most that a copy of a record adds to its letter.
+fn copy_bytes(record: &RecordView<'_>) -> usize {
+    let parts = record.key.iter().chain(&record.value).map(|it| it.len());
+    parts.chain(own_headers(record).map(header_bytes)).sum()
+}
+
+fn header_bytes(header: Header<'_>) -> usize {
+    HEADER_FRAMING_BYTES + header.key.len() + header.value.map_or(0, <[u8]>::len)
 }
 
 fn within(span: &Span, bounds: &Span) -> Span {
@@ -250,7 +262,7 @@ mod tests {
         let batches = batch::batches(log).map(Result::unwrap);
         let Letters { batch, spans } = sender.write(&dead, Offset(from), batches).unwrap();
         let (batch, mut found) = (batch.unwrap(), Vec::new());
-        let note = |_, record: &batch::RecordView<'_>| {
+        let note = |_, record: &RecordView<'_>| {
             let offset = { record.headers }.nth(2).unwrap().value.unwrap();
             let offset = str::from_utf8(offset).unwrap().parse().unwrap();
             found.push((offset, record.value.map(<[u8]>::len)));

@@ -1,5 +1,7 @@
 //! The batches that a share-partition has read last. Members take a few records at a time, and one read serves many of them.
 
+mod scan;
+
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
 
@@ -15,6 +17,8 @@ use crate::partition::{Acquired, Loan, SharePartition, Span};
 /// Most windows of a shard, and most bytes of all but the one in use.
 const MAX_WINDOWS: usize = 64;
 const MAX_WINDOW_BYTES: usize = 8 << 20;
+/// Most windows of a share-partition whose records in flight lie far apart.
+const MAX_OWN_WINDOWS: usize = 32;
 /// A window that nobody uses gives its memory back after this time.
 pub const KEEP_MS: i64 = 1_000;
 /// A member that gets at most this part of a batch's records is sent a batch of those only.
@@ -26,7 +30,7 @@ const MAX_GAPS: i64 = 1_000;
 /// A batch whose records take more memory is sent whole.
 const MAX_OPEN_BYTES: usize = 4 << 20;
 
-/// The windows of one shard, from the oldest read to the newest.
+/// The windows of one shard, from the one that was used longest ago to the newest.
 #[derive(Debug, Default)]
 pub struct Windows(VecDeque<Window>);
 
@@ -44,6 +48,7 @@ pub struct Window {
     opened: Option<(usize, Option<Vec<OwnedRecord>>)>,
     bytes: usize,
     opened_bytes: usize,
+    unpacked: VecDeque<scan::Unpacked>,
 }
 
 #[derive(Debug)]
@@ -51,6 +56,8 @@ struct Batch {
     span: Span,
     /// How many of its records are for members.
     records: i64,
+    /// The largest timestamp of them.
+    latest_ms: i64,
     piece: usize,
     /// Where it lies in that piece.
     at: Range<usize>,
@@ -91,10 +98,22 @@ impl Parcel {
 }
 
 impl Windows {
-    /// The window of a share-partition, if it was read with this isolation level.
-    pub fn of(&mut self, now: Mono, owner: u64, is_committed: bool) -> Option<&mut Window> {
-        let is_own = |it: &&mut Window| (it.owner, it.is_committed) == (owner, is_committed);
-        let window = self.0.iter_mut().rev().find(is_own)?;
+    /// A window of a share-partition that has this offset, and was read with this isolation level.
+    pub fn of(
+        &mut self,
+        now: Mono,
+        owner: u64,
+        is_committed: bool,
+        offset: Offset,
+    ) -> Option<&mut Window> {
+        let fits =
+            |it: &Window| (it.owner, it.is_committed) == (owner, is_committed) && it.has(offset);
+        let place = self.0.iter().rposition(fits)?;
+        if place + 1 < self.0.len() {
+            let window = self.0.remove(place)?;
+            self.0.push_back(window);
+        }
+        let window = self.0.back_mut()?;
         window.used_at = now;
         Some(window)
     }
@@ -105,23 +124,41 @@ impl Windows {
         self.0.is_empty()
     }
 
-    /// Takes the place of its owner's last window.
-    pub fn insert(&mut self, window: Window) {
+    /// Takes the place of its owner's windows.
+    pub fn replace(&mut self, window: Window) {
         self.remove(window.owner);
-        if self.0.len() >= MAX_WINDOWS {
+        self.add(window);
+    }
+
+    /// Keeps a window beside the others of its owner.
+    pub fn add(&mut self, window: Window) {
+        let is_own = |it: &Window| it.owner == window.owner;
+        if self.0.iter().filter(|it| is_own(it)).count() >= MAX_OWN_WINDOWS
+            && let Some(oldest) = self.0.iter().position(is_own)
+        {
+            self.0.remove(oldest);
+        } else if self.0.len() >= MAX_WINDOWS {
             self.0.pop_front();
         }
         self.0.push_back(window);
     }
 
-    /// Drops the oldest windows of other owners until theirs fit. They count as replies in the memory budget, so they get at
-    /// most half of what the tail may have.
+    /// Drops the oldest windows until all fit, but for the newest of one owner. They count as replies in the memory budget, so
+    /// they get at most half of what the tail may have.
     pub fn shrink(&mut self, owner: u64, tail_bytes: usize) {
-        let size = |it: &Window| it.bytes + it.opened_bytes;
-        let others = self.0.iter().filter(|it| it.owner != owner);
-        let mut bytes: usize = others.map(size).sum();
+        let size = |it: &Window| {
+            it.bytes
+                + it.opened_bytes
+                + it.unpacked
+                    .iter()
+                    .map(scan::Unpacked::memory_bytes)
+                    .sum::<usize>()
+        };
+        let in_use = self.0.iter().rposition(|it| it.owner == owner);
+        let others = self.0.iter().enumerate().filter(|it| Some(it.0) != in_use);
+        let (mut bytes, mut places) = (others.map(|it| size(it.1)).sum::<usize>(), 0..);
         self.0.retain(|it| {
-            let stays = it.owner == owner || bytes <= MAX_WINDOW_BYTES.min(tail_bytes / 2);
+            let stays = places.next() == in_use || bytes <= MAX_WINDOW_BYTES.min(tail_bytes / 2);
             bytes -= if stays { 0 } else { size(it) };
             stays
         });
@@ -132,7 +169,7 @@ impl Windows {
         self.0.clear();
     }
 
-    /// Drops the window of a share-partition.
+    /// Drops the windows of a share-partition.
     pub fn remove(&mut self, owner: u64) {
         self.0.retain(|it| it.owner != owner);
     }
@@ -174,6 +211,7 @@ impl Window {
                 } else {
                     header.record_count().into()
                 },
+                latest_ms: header.max_timestamp(),
                 piece,
                 at,
             });
@@ -190,7 +228,14 @@ impl Window {
             opened: None,
             bytes,
             opened_bytes: 0,
+            unpacked: VecDeque::new(),
         })
+    }
+
+    /// Whether it tells what the log has at this offset.
+    #[must_use]
+    pub fn has(&self, offset: Offset) -> bool {
+        self.span.contains(&offset)
     }
 
     /// Offers a loan the batches before `end`, and adds those to the parcel of which it takes something.

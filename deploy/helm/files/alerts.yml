@@ -296,3 +296,11 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} can not write {{ $value }} dead letters"
           description: Their partitions stop at share.partition.max.record.locks. "chronik doctor" names the group and the reason.
+
+      # The counts move between nodes with the state, which increase() would take for a loss.
+      - alert: ChronikShareGroupLosesRecords
+        expr: (time() - max by (job, group, topic) (chronik_group_topic_last_loss_timestamp_seconds) or on () vector(86400)) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "Share group {{ $labels.group }} has lost records of {{ $labels.topic }} in the last hour"
+          description: They have used up their attempts, or were deleted unfinished. "chronik doctor" says which, and what to do.

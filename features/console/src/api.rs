@@ -7,6 +7,7 @@ pub(crate) mod decoded;
 mod figures;
 pub(crate) mod groups;
 mod mirrored;
+pub(crate) mod queues;
 pub(crate) mod quotas;
 pub(crate) mod records;
 pub(crate) mod settings;

@@ -6,8 +6,8 @@ use chronik_http::{Need, Problem};
 use serde_json::Value;
 
 use crate::api::{
-    acls, clients, cluster, groups, quotas, records, settings, subjects, topics, transactions,
-    users, whole,
+    acls, clients, cluster, groups, queues, quotas, records, settings, subjects, topics,
+    transactions, users, whole,
 };
 use crate::call::Call;
 
@@ -43,6 +43,8 @@ pub(crate) const ROUTES: &[Route] = &[
     groups::DESCRIBE,
     groups::DELETE,
     groups::RESET,
+    queues::CANCEL,
+    queues::REDRIVE,
     transactions::LIST,
     clients::LIST,
     clients::DESCRIBE,

@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use chronik_model::ShareSummary;
+
 use super::text::{Label, Number, Series};
 
 /// A group at the moment of a scrape.
@@ -32,14 +34,16 @@ pub struct GroupOffset {
     pub offset: i64,
     /// `None` if this node has no replica of the partition, and no leader has told it.
     pub lag: Option<GroupLag>,
+    /// Of a share group. Boxed, because most offsets are of other groups.
+    pub share: Option<Box<ShareSummary>>,
 }
 
 /// What is ahead of a committed offset.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct GroupLag {
-    /// Records from there to the high watermark, without those that a share group has finished.
+    /// Records from there to the high watermark, without those that are finished or waiting in a share group.
     pub records: u64,
-    /// At least so long ago the first of them was made; 0 where none is left.
+    /// At least so long ago the first of them was made, or became due; 0 where none is left.
     pub ms: u64,
     /// The same as a time, in ms since 1970.
     pub since_ms: Option<i64>,
@@ -71,6 +75,8 @@ struct TopicSum {
     offset: i64,
     /// The time is that of the partition that is furthest behind.
     lag: Option<GroupLag>,
+    /// The counts are sums, and the time of the last loss is the latest.
+    share: Option<ShareSummary>,
 }
 
 impl Groups {
@@ -100,6 +106,22 @@ impl Groups {
 
     pub(super) fn topic_lag_seconds(&self, out: &mut Series<'_>) {
         self.put_topics(out, |sum| Some(seconds(sum.lag?.ms).into()));
+    }
+
+    pub(super) fn topic_waiting(&self, out: &mut Series<'_>) {
+        self.put_topics(out, |sum| Some(sum.share?.waiting.into()));
+    }
+
+    pub(super) fn topic_given_up(&self, out: &mut Series<'_>) {
+        self.put_topics(out, |sum| Some(sum.share?.given_up.into()));
+    }
+
+    pub(super) fn topic_expired(&self, out: &mut Series<'_>) {
+        self.put_topics(out, |sum| Some(sum.share?.expired.into()));
+    }
+
+    pub(super) fn topic_last_loss(&self, out: &mut Series<'_>) {
+        self.put_topics(out, |sum| Some((sum.share?.last_loss_ms? / 1_000).into()));
     }
 
     pub(super) fn topic_offsets(&self, out: &mut Series<'_>) {
@@ -149,6 +171,13 @@ impl TopicSum {
                 let all = sum.lag.get_or_insert_default();
                 all.records = all.records.saturating_add(lag.records);
                 all.ms = all.ms.max(lag.ms);
+            }
+            if let Some(share) = &one.share {
+                let all = sum.share.get_or_insert_default();
+                all.waiting = all.waiting.saturating_add(share.waiting);
+                all.given_up = all.given_up.saturating_add(share.given_up);
+                all.expired = all.expired.saturating_add(share.expired);
+                all.last_loss_ms = all.last_loss_ms.max(share.last_loss_ms);
             }
         }
         sum

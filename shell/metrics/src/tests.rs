@@ -45,6 +45,7 @@ impl GroupStats for TwoGroups {
                 records: lag_records,
                 ms: lag_ms,
             }),
+            share: None,
         };
         let readers = GroupSample {
             group: "readers".into(),

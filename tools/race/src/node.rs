@@ -52,6 +52,8 @@ pub(crate) struct Address {
     pub(crate) tls: Option<SocketAddr>,
     pub(crate) followers: SocketAddr,
     pub(crate) quorum: SocketAddr,
+    /// Only Chronik listens there.
+    pub(crate) metrics: SocketAddr,
 }
 
 impl Address {
@@ -63,6 +65,7 @@ impl Address {
             tls: has_tls.then(free).transpose()?,
             followers: free()?,
             quorum: free()?,
+            metrics: SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()?)),
         })
     }
 }
@@ -128,7 +131,7 @@ impl Node {
     }
 
     fn standalone(&self, programs: &Programs) -> Result<Vec<String>, String> {
-        let (port, metrics) = (self.address.clients.port(), free_port()?);
+        let (port, metrics) = (self.address.clients.port(), self.address.metrics.port());
         let mut line = format!(
             "--kafka-port {port} --metrics-port {metrics} --data-dir disk/data --log-level warn"
         );
@@ -151,14 +154,14 @@ impl Node {
         };
         let peer = |it: &Address| format!("[[peers]]\nid = {}\n{}", it.id, lines(it));
         let peers: String = all.iter().map(peer).collect();
-        let (id, own, metrics) = (self.address.id, lines(&self.address), free_port()?);
+        let (id, own, metrics) = (self.address.id, lines(&self.address), self.address.metrics);
         let text = format!(
             "node_id = {id}\n\
              data_dir = \"disk/data\"\n\
              replication_factor = 3\n\
              min_insync_replicas = 2\n\
              [bind]\n{own}\
-             metrics = \"127.0.0.1:{metrics}\"\n\
+             metrics = \"{metrics}\"\n\
              [advertise]\n{own}{peers}"
         );
         write(&self.folder.join("node.toml"), &text)?;
@@ -263,7 +266,7 @@ impl Node {
 
 /// A port that nobody listens on, below those that the system gives to clients: one that dials a
 /// killed server could otherwise get the server's port itself.
-fn free_port() -> Result<u16, String> {
+pub(crate) fn free_port() -> Result<u16, String> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let offset = u16::try_from(std::process::id() % u32::from(PORTS)).unwrap_or(0);
     let next = |_| FIRST_PORT + (NEXT.fetch_add(1, Ordering::Relaxed) % PORTS + offset) % PORTS;

@@ -38,16 +38,20 @@ pub(crate) struct Options {
     /// With --tiered: the objects in the bucket of the node that starts.
     #[arg(long, requires = "tiered", default_value_t = 20_000, value_parser = value_parser!(u32).range(200..=1_000_000))]
     pub(crate) objects: u32,
-    /// Measure share groups beside Kafka's, and print tables for one node and three. --only takes one and three.
-    #[arg(long, conflicts_with_all = ["nodes", "mirror", "tiered", "json", "from", "write"])]
+    /// Measure share groups, and print tables. --only takes waiting, lateness, failover, order and backoff; plain, which is beside
+    /// Kafka and RabbitMQ; and one and three, which are beside so many nodes of Kafka.
+    #[arg(long, group = "with_before", conflicts_with_all = ["nodes", "mirror", "tiered", "json", "from", "write"])]
     pub(crate) queues: bool,
+    /// With --queues: divide the numbers of jobs by this, to try the rows from waiting to backoff.
+    #[arg(long, requires = "queues", default_value_t = 1, value_parser = value_parser!(u32).range(1..=20))]
+    pub(crate) shrink: u32,
     /// Measure on volumes of 125 MB/s and 3,000 operations/s, and print a table. It needs root, and 8 GB of memory. --only takes
     /// large, large-one, small-one, alone, alone-one, copy, busy, busy-one, reader, reader-one, sizing-5, sizing-25 and sizing-80.
     /// On the machine's own disk it has local-background, local-compaction, local-creation, local-costs, local-rounds and local-kills.
-    #[arg(long, conflicts_with_all = ["nodes", "mirror", "tiered", "queues", "json", "from", "write"])]
+    #[arg(long, group = "with_before", conflicts_with_all = ["nodes", "mirror", "tiered", "queues", "json", "from", "write"])]
     pub(crate) volumes: bool,
-    /// With --volumes: a second chronik-server, which takes turns with the first.
-    #[arg(long, requires = "volumes", value_name = "PROGRAM")]
+    /// With --volumes, or the row plain of --queues: a second chronik-server, which takes turns with the first.
+    #[arg(long, requires = "with_before", value_name = "PROGRAM")]
     pub(crate) before: Option<PathBuf>,
     /// Keep a volume mounted there until the input ends.
     #[arg(long, hide = true, value_name = "DIR")]
@@ -68,6 +72,7 @@ pub(crate) struct Options {
     #[arg(long)]
     pub(crate) rounds: Option<usize>,
     /// Length of a measurement; 1.2 without it, 2 for three nodes, and 8 on volumes. Four times that where the page shows a p99.
+    /// For the jobs of --queues it is 10, and 3 with --quick.
     #[arg(long)]
     pub(crate) seconds: Option<f64>,
     /// One short round, to try it.
@@ -209,6 +214,9 @@ mod tests {
         check(&["--rounds", "0"], false);
         check(&["--seconds", "soon"], false);
         check(&["--fast"], false);
+        check(&["--queues", "--before", "old"], true);
+        check(&["--volumes", "--before", "old"], true);
+        check(&["--before", "old"], false);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! What takes part: binaries of this repository, and Kafka's jars from Maven Central.
+//! What takes part: binaries of this repository, Kafka's jars from Maven Central, and RabbitMQ from conda-forge.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,6 +8,8 @@ use crate::options::Options;
 
 /// The version that tests/kafka-tools/pom.xml fetches.
 pub(crate) const KAFKA_VERSION: &str = "4.4.0";
+const RABBITMQ_VERSION: &str = "4.2.5";
+const AMQP_CLIENT_VERSION: &str = "5.25.0";
 
 /// Where everything is.
 #[derive(Debug, Clone)]
@@ -57,7 +59,7 @@ impl Programs {
                 folder.display()
             ));
         }
-        if !options.without_kafka && !options.volumes {
+        if options.queues || !(options.without_kafka || options.volumes) {
             programs.fetch_kafka(options.tiered)?;
         }
         Ok(programs)
@@ -97,6 +99,34 @@ pub(crate) fn mirror_maker() -> Result<PathBuf, String> {
             .args(["tests/mirror-maker/pom.xml", "package"]))?;
     }
     Ok(folder)
+}
+
+/// The folder in which RabbitMQ is installed, with its Java client in `java`. Fetches what is missing.
+pub(crate) fn rabbitmq() -> Result<PathBuf, String> {
+    let prefix = crate::root().join("target/rabbitmq");
+    if !prefix.join("bin/rabbitmq-server").is_file() {
+        eprintln!("fetching RabbitMQ {RABBITMQ_VERSION} from conda-forge");
+        run(Command::new("micromamba")
+            .args(["create", "--yes", "--quiet", "--prefix"])
+            .arg(&prefix)
+            .args(["--override-channels", "--channel", "conda-forge"])
+            .arg(format!("rabbitmq-server={RABBITMQ_VERSION}")))?;
+    }
+    let jars = prefix.join("java");
+    if !jars
+        .join(format!("amqp-client-{AMQP_CLIENT_VERSION}.jar"))
+        .is_file()
+    {
+        crate::remove(&jars)?;
+        run(Command::new("mvn")
+            .args(["--quiet", "--batch-mode"])
+            .arg("org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy")
+            .arg(format!(
+                "-Dartifact=com.rabbitmq:amqp-client:{AMQP_CLIENT_VERSION}"
+            ))
+            .arg(format!("-DoutputDirectory={}", jars.display())))?;
+    }
+    Ok(prefix)
 }
 
 fn has_kafka(folder: &Path) -> bool {

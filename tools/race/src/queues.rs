@@ -1,7 +1,10 @@
 //! Share groups beside Kafka's, on one node and on three.
 //!
 //! Java members show what users get. On a small machine they take most of the CPU, so `chronik-bench` shows the limit
-//! of the servers. All read one topic, each in a group of its own.
+//! of the servers. All read one topic, each in a group of its own. The rows about delay, order and back-off are in `jobs`.
+
+mod jobs;
+mod rabbitmq;
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -88,20 +91,16 @@ const OF_JAVA: [(&str, &str, Goal); 8] = [
     ),
 ];
 
-/// All rounds. Prints a table in Markdown for each size, and fails if one lacks something.
+/// All rounds. Prints tables in Markdown, for jobs and for each size, and fails if one lacks something.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
-    let is_known = |name: &&String| SIZES.iter().any(|it| it.0 == *name);
-    if let Some(name) = options.only.iter().find(|it| !is_known(it)) {
-        return Err(format!("there is no table {name:?}: choose one or three"));
-    }
+    options.check_rows(&[&SIZES.map(|it| it.0)[..], &jobs::ROWS].concat())?;
     let programs = Programs::prepare(options)?;
     let dir = options.dir.clone().unwrap_or_else(target_folder);
     let folder = DataFolder::new(dir.join(FOLDER))?;
     let mut products = vec![Product::Chronik];
     products.extend(Some(Product::Kafka).filter(|_| !options.without_kafka));
-    let is_wanted = |name| options.only.is_empty() || options.only.iter().any(|it| it == name);
-    let mut problems = Vec::new();
-    for (_, nodes) in SIZES.into_iter().filter(|it| is_wanted(it.0)) {
+    let mut problems = jobs::run(options, &programs, &folder.0)?;
+    for (_, nodes) in SIZES.into_iter().filter(|it| options.wants(it.0)) {
         let mut figures = Vec::new();
         for round in 1..=options.rounds() {
             for &product in &products {

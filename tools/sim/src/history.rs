@@ -15,7 +15,8 @@ use crate::actor::{ActorId, BrokerId};
 pub use access::{AccessFact, Acl, Asked, BURST_MS, Flow, Password, Setting, Usage, User};
 pub use restore::{ReadBack, RestoreFact};
 pub use shares::{
-    Acquired, DeadLetter, Lent, Reset, ShareAnswer, ShareAsk, ShareFact, ShareGroup, Verdict,
+    Acquired, DeadLetter, JobSettings, Lent, Reset, ShareAnswer, ShareAsk, ShareFact, ShareGroup,
+    Verdict,
 };
 pub use transactions::{Bookmark, CommittedRead, Deed, Part, TxnFact, TxnId, TxnTopic, Written};
 

@@ -67,6 +67,7 @@ impl Workload {
             dice,
             next: 0,
         };
+        casting.plan_jobs();
         let mut actors: Vec<Box<dyn Actor>> = Vec::with_capacity(roles.len());
         for part in roles {
             let budget = operations * part.weight() / total.max(1);

@@ -15,7 +15,9 @@ use chronik_protocol::messages::{
 };
 use serde::Serialize;
 
-use super::{Committed, Tasks, Unfinished, committed, if_served, is_of_no_group, shared, streams};
+use super::{
+    Committed, Stored, Tasks, Unfinished, committed, if_served, is_of_no_group, shared, streams,
+};
 use crate::known_offsets::KnownOffsets;
 
 /// A group of any type.
@@ -69,7 +71,7 @@ described! {
         pub committed: Option<i64>,
         /// The high watermark.
         pub end: Option<i64>,
-        /// Records between them, without those that a share group has finished.
+        /// Records between them, without those that are finished or waiting in a share group.
         pub lag: Option<i64>,
         /// Who reads it.
         pub member: Option<String>,
@@ -77,6 +79,9 @@ described! {
         pub client_id: Option<String>,
         /// Of that member.
         pub host: Option<String>,
+        /// Only in a share group.
+        #[serde(flatten)]
+        pub stored: Option<Stored>,
         /// Only in a share group, if the leader tells it.
         #[serde(flatten)]
         pub unfinished: Option<Unfinished>,
@@ -239,6 +244,7 @@ fn positions(
             member: member.map(|it| it.member.clone()),
             client_id: member.map(|it| it.client_id.clone()),
             host: member.map(|it| it.host.clone()),
+            stored: None,
             unfinished: None,
         });
     }
@@ -248,7 +254,7 @@ fn positions(
 /// The partitions of a share group with their ends.
 fn shared_positions(client: &mut Client, name: &str) -> ClientResult<Vec<Position>> {
     let (mut positions, mut ends) = (Vec::new(), KnownOffsets::default());
-    for (start, lag) in shared::starts(client, name)? {
+    for (start, (lag, stored)) in shared::starts(client, name)? {
         let end = end_of(client, &mut ends, start.topic.as_str(), start.partition)?;
         positions.push(Position {
             topic: start.topic.to_string(),
@@ -259,6 +265,7 @@ fn shared_positions(client: &mut Client, name: &str) -> ClientResult<Vec<Positio
             member: None,
             client_id: None,
             host: None,
+            stored: Some(stored),
             unfinished: None,
         });
     }

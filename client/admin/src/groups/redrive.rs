@@ -3,6 +3,10 @@
 //! A consumer group keeps the place in the topic of dead letters. It moves only after the copies are written, so a failure
 //! may repeat some copies and loses none.
 //!
+//! A run that selects by key or time leaves that place alone, or it would pass over the other dead letters for good.
+//!
+//! A copy has the present time. With that of its original, retention could delete it at once.
+//!
 //! It copies because a finished record cannot become available again: its state has merged with
 //! that of its neighbours.
 
@@ -14,7 +18,9 @@ use chronik_client::{
     described, list_offset, parse_topic,
 };
 use chronik_client_core::calls::{EARLIEST, IfMissing, LATEST};
-use chronik_model::batch::{BatchError, OwnedRecord, RecordView, batches, records};
+use chronik_model::batch::{
+    Aborted, BatchError, Header, OwnedRecord, RecordView, batches, records,
+};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
@@ -23,6 +29,7 @@ use super::reset::commit;
 use super::{Move, committed, shared};
 use crate::configs::{self, ConfigResource};
 
+const DELAY_KEY: &str = "chronik.share.delay.ms";
 const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 /// The headers of a dead letter begin with this.
 const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
@@ -40,6 +47,10 @@ pub struct Redrive {
     pub to: TopicName,
     /// Also takes the dead letters that an earlier run has taken.
     pub from_beginning: bool,
+    /// Takes only the records with this key.
+    pub key: Option<Vec<u8>>,
+    /// Takes only the dead letters that were written from this time on, in milliseconds since 1970.
+    pub since_ms: Option<i64>,
     /// Otherwise it only counts.
     pub execute: bool,
 }
@@ -54,7 +65,7 @@ described! {
         pub partition: i32,
         /// Records that are copied from there.
         pub originals: u64,
-        /// Records that are gone from there, whose key and value the dead letter has.
+        /// Records that are gone from there, of which the dead letter has a copy.
         pub copies: u64,
         /// Records that are gone, and are not in the dead letter either.
         pub missing: u64,
@@ -81,6 +92,20 @@ impl Redrive {
         format!("{}.redrive", self.group)
     }
 
+    /// Whether it takes only some of the dead letters, and so does not store its place.
+    const fn is_selective(&self) -> bool {
+        self.key.is_some() || self.since_ms.is_some()
+    }
+
+    /// How long the copies wait before the group gets them. `None` if they do not, or that is not known.
+    pub fn delay_ms(&self, client: &mut Client) -> Option<i64> {
+        let resource = ConfigResource::Group(self.group.clone());
+        let entries = configs::entries(client, &resource, &[DELAY_KEY.to_owned()]).ok()?;
+        let delay_ms: i64 = entries.first()?.value.as_deref()?.parse().ok()?;
+        (delay_ms > 0 && shared::has_started(client, &self.group, &self.to).ok()?)
+            .then_some(delay_ms)
+    }
+
     /// Takes the dead letters that are there at the start.
     ///
     /// # Errors
@@ -100,6 +125,8 @@ impl Redrive {
         // Dead letters outlive their group.
         let survey = Self {
             from_beginning: true,
+            key: None,
+            since_ms: None,
             execute: false,
             ..self.clone()
         };
@@ -186,6 +213,8 @@ impl Run<'_> {
             next = behind.min(end);
             if self.redrive.execute {
                 self.write()?;
+            }
+            if self.redrive.execute && !self.redrive.is_selective() {
                 let place = Move {
                     topic: topic.to_string(),
                     partition: index.0,
@@ -203,7 +232,13 @@ impl Run<'_> {
         let Some((source, offset)) = origin(letter, &self.redrive.group) else {
             return Ok(());
         };
-        let has_copy = letter.key.is_some() || letter.value.is_some();
+        let (key, since_ms) = (self.redrive.key.as_deref(), self.redrive.since_ms);
+        let has_other_key = |record: &RecordView<'_>| key.is_some() && record.key != key;
+        let has_copy =
+            letter.key.is_some() || letter.value.is_some() || own_headers(letter).next().is_some();
+        if since_ms.is_some_and(|ms| letter.timestamp < ms) || (has_copy && has_other_key(letter)) {
+            return Ok(());
+        }
         let timestamp_ms = header(letter, "timestamp").and_then(|it| it.parse::<i64>().ok());
         // A topic that was created again has other records at the same offsets. Its id does not tell: a restore changes it.
         let original = self.original(&source, offset)?.filter(|it| {
@@ -211,6 +246,10 @@ impl Run<'_> {
             timestamp_ms.is_none_or(|ms| ms == it.timestamp)
                 && (!has_copy || (it.key, it.value) == (letter.key, letter.value))
         });
+        // A record that is missing may have had the key, so it is counted.
+        if (original.as_ref()).is_some_and(|it| has_other_key(&it.view())) {
+            return Ok(());
+        }
         let counts = self
             .counts
             .entry(source)
@@ -264,25 +303,26 @@ impl Run<'_> {
         Ok(find(&self.last_read))
     }
 
-    /// The headers of a dead letter stay behind.
     fn write(&mut self) -> ClientResult<()> {
         let mut writer = Writer::new(self.client, &self.redrive.to, WriteOptions::default())?;
         self.pending_bytes = 0;
         for record in self.pending.drain(..) {
             let record = record.view();
-            let headers = record
-                .headers
-                .filter(|it| !it.key.starts_with(HEADER_PREFIX));
             writer.add(&NewRecord {
                 key: record.key,
                 value: record.value,
-                headers: &Vec::from_iter(headers),
+                headers: &Vec::from_iter(own_headers(&record)),
                 ..NewRecord::default()
             })?;
         }
         while writer.send_next()?.is_some() {}
         Ok(())
     }
+}
+
+/// The headers of a record, without those that the broker gives a dead letter.
+fn own_headers<'a>(record: &RecordView<'a>) -> impl Iterator<Item = Header<'a>> + use<'a> {
+    (record.headers).filter(|it| !it.key.starts_with(HEADER_PREFIX))
 }
 
 /// The text of a dead letter's header, by its name without the prefix.
@@ -301,45 +341,58 @@ fn origin(letter: &RecordView<'_>, group: &str) -> Option<((TopicName, i32), Off
     Some(((topic, header("partition")?.parse().ok()?), Offset(offset)))
 }
 
+fn read(
+    client: &mut Client,
+    partition: (&TopicName, PartitionIndex),
+    offset: Offset,
+) -> ClientResult<Option<(Vec<OwnedRecord>, Offset)>> {
+    read_as(client, partition, offset, Isolation::ReadUncommitted)
+}
+
 /// The records from the batch with an offset on, about [`PENDING_BYTES`] of them, and the offset behind them. `None` if the
 /// partition has nothing there.
-fn read(
+pub(super) fn read_as(
     client: &mut Client,
     (topic, index): (&TopicName, PartitionIndex),
     offset: Offset,
+    isolation: Isolation,
 ) -> ClientResult<Option<(Vec<OwnedRecord>, Offset)>> {
     let reader = Reader {
-        isolation: Isolation::ReadUncommitted,
+        isolation,
         max_bytes: 64 << 10,
         wait: Duration::from_millis(500),
     };
     let what = &format!("read {topic} [{}] from offset {offset}", index.0);
-    let bytes = client.ask_leader(topic, index, ClientError::is_nobody, |client, leader| {
-        let again = ErrorCode::ThrottlingQuotaExceeded.code();
-        match reader.read(client, leader, topic, (index, offset))? {
-            // A client above its quota gets nothing, and so does one whose records come from a bucket.
-            Some(Fetched::Batches {
-                bytes, stable_end, ..
-            }) if bytes.is_empty() && offset < stable_end => {
-                Err(ClientError::refused(what, again, None))
+    let (bytes, aborted) =
+        client.ask_leader(topic, index, ClientError::is_nobody, |client, leader| {
+            let again = ErrorCode::ThrottlingQuotaExceeded.code();
+            match reader.read(client, leader, topic, (index, offset))? {
+                // A client above its quota gets nothing, and so does one whose records come from a bucket.
+                Some(Fetched::Batches {
+                    bytes, stable_end, ..
+                }) if bytes.is_empty() && offset < stable_end => {
+                    Err(ClientError::refused(what, again, None))
+                }
+                None => Err(ClientError::refused(what, again, None)),
+                Some(Fetched::Batches { bytes, aborted, .. }) => Ok((bytes, aborted)),
+                Some(Fetched::OutOfRange) => Ok((bytes::Bytes::new(), Vec::new())),
+                Some(Fetched::Refused(code)) => Err(ClientError::refused(what, code, None)),
             }
-            None => Err(ClientError::refused(what, again, None)),
-            Some(Fetched::Batches { bytes, .. }) => Ok(bytes),
-            Some(Fetched::OutOfRange) => Ok(bytes::Bytes::new()),
-            Some(Fetched::Refused(code)) => Err(ClientError::refused(what, code, None)),
-        }
-    })?;
-    unpack(&bytes).map_err(|error| ClientError::cannot(what, error))
+        })?;
+    unpack(&bytes, aborted).map_err(|error| ClientError::cannot(what, error))
 }
 
-fn unpack(bytes: &[u8]) -> Result<Option<(Vec<OwnedRecord>, Offset)>, BatchError> {
+fn unpack(
+    bytes: &[u8],
+    mut aborted: Vec<Aborted>,
+) -> Result<Option<(Vec<OwnedRecord>, Offset)>, BatchError> {
     let (mut all, mut behind, mut size_bytes) = (Vec::new(), None, 0);
     let mut scratch = Decompressor::new();
     for batch in batches(bytes) {
         let batch = batch?;
         batch.check_crc()?;
         behind = Some(batch.header().next_offset());
-        if batch.header().is_control() {
+        if Aborted::covers(&mut aborted, batch.header()) || batch.header().is_control() {
             continue;
         }
         for record in records(&batch, &mut scratch, DecompressLimits::of_topic(0))? {

@@ -15,8 +15,10 @@ use chronik_protocol::messages::ShareGroupDescribeRequest;
 use chronik_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::shares::{
-    Field, RangeState, RecordRange, SharedPartition, SharesRequest, SharesResponse,
+    Details, DetailsResponse, Field, RangeState, RecordRange, SUMMARY_TAG, SharedPartition,
+    SharesRequest, SharesResponse, SummaryTag,
 };
+use chronik_protocol::share::DescribedPartition;
 use serde::Serialize;
 
 use super::{Committed, Group, GroupMember, Move, Position};
@@ -27,17 +29,40 @@ const MAX_RANGES: u32 = 2_000;
 const PATIENCE: Duration = Duration::from_secs(3);
 
 described! {
+    /// What is stored of one partition of a share group, from feature version 3 on. It is known without members.
+    #[derive(Debug, Default, Serialize)]
+    pub struct Stored {
+        /// Records that wait for their time.
+        pub waiting: u64,
+        /// When the next of them is due, in ms since 1970.
+        pub next_due_ms: Option<i64>,
+        /// Records that have used up their attempts without a dead letter, since the group's offsets were last set.
+        pub given_up: u64,
+        /// Records that were deleted before they were finished, since then.
+        pub expired: u64,
+        /// When one of those two counts rose last, in ms since 1970.
+        pub last_loss_ms: Option<i64>,
+        /// The group's delay. It is not in the JSON.
+        #[serde(skip)]
+        pub delay_ms: Option<i64>,
+        /// The start offset, unless that record is waiting. It is not in the JSON.
+        #[serde(skip)]
+        pub first_unfinished: Option<i64>,
+    }
+}
+
+described! {
     /// The unfinished records of one partition, as its leader knows them.
-    #[derive(Debug, Serialize)]
+    #[derive(Debug, Default, Serialize)]
     pub struct Unfinished {
-        /// Of a share group: about how old its oldest unfinished record is.
+        /// Of a share group: about how long ago its oldest unfinished record was written, or became due.
         pub oldest_age_ms: Option<i64>,
         /// Records that its members hold.
         pub held: u64,
         /// Records that wait for the end of a back-off.
         pub delayed: u64,
-        /// Records that were deleted before they were finished, since the leader began to serve the group.
-        pub expired: u64,
+        /// Records that wait for another record of their key.
+        pub blocked: u64,
         /// Records that wait to be written as dead letters.
         pub dead_letters: u64,
         /// Why that does not succeed.
@@ -45,6 +70,9 @@ described! {
         /// Those that were delivered before, by offset. They are not in the JSON of the partition.
         #[serde(skip)]
         pub records: Vec<Records>,
+        /// Where records wait for their time or their key. That is not in the JSON either.
+        #[serde(skip)]
+        pub details: Details,
     }
 }
 
@@ -92,6 +120,12 @@ impl Position {
     pub fn oldest(&self) -> Option<&Records> {
         self.unfinished.as_ref()?.records.first()
     }
+
+    /// Of a share group, the first offset that is stored neither as finished nor as waiting.
+    #[must_use]
+    pub fn first_unfinished(&self) -> Option<i64> {
+        self.stored.as_ref()?.first_unfinished
+    }
 }
 
 /// The group without its partitions; `None` if there is no share group of this name.
@@ -135,7 +169,10 @@ fn of_share(name: &str, group: &DescribedGroup) -> Group {
 }
 
 /// The start offset and the lag of each partition of the group, by topic and partition. Either is -1 where it is not known.
-pub(super) fn starts(client: &mut Client, group: &str) -> ClientResult<Vec<(Committed, i64)>> {
+pub(super) fn starts(
+    client: &mut Client,
+    group: &str,
+) -> ClientResult<Vec<(Committed, (i64, Stored))>> {
     let request = calls::describe_share_offsets(group);
     let answer = call_coordinator(client, group, &request, |answer| {
         let topics = answer.groups.iter().flat_map(|it| &it.topics);
@@ -166,12 +203,31 @@ pub(super) fn starts(client: &mut Client, group: &str) -> ClientResult<Vec<(Comm
                     partition: partition.partition_index,
                     offset: partition.start_offset,
                 };
-                found.push((start, partition.lag));
+                found.push((start, (partition.lag, stored(partition))));
             }
         }
     }
-    found.sort_unstable();
+    found.sort_unstable_by(|a, b| a.0.cmp(&b.0));
     Ok(found)
+}
+
+fn stored(partition: &DescribedPartition) -> Stored {
+    let tag = partition.tags.get(&SUMMARY_TAG);
+    let Some((summary, delay_ms)) = tag.and_then(|it| SummaryTag::decode(it).ok()) else {
+        return Stored {
+            first_unfinished: Some(partition.start_offset).filter(|it| *it >= 0),
+            ..Stored::default()
+        };
+    };
+    Stored {
+        waiting: summary.waiting,
+        next_due_ms: summary.next_due_ms(delay_ms, now_ms()),
+        given_up: summary.given_up,
+        expired: summary.expired,
+        last_loss_ms: summary.last_loss_ms,
+        delay_ms,
+        first_unfinished: Some(summary.first_unfinished.0),
+    }
 }
 
 /// Whether a share group has a start offset in any partition of a topic.
@@ -197,28 +253,40 @@ pub(super) fn add_unfinished(client: &mut Client, group: &mut Group) {
         }
     }
     for (node, positions) in by_leader {
-        let partitions = positions
-            .iter()
-            .map(|(partition, it)| (*partition, Offset(it.committed.unwrap_or(-1))));
+        let partitions = (positions.iter())
+            .map(|(partition, it)| (*partition, Offset(it.first_unfinished().unwrap_or(-1))));
         let request = SharesRequest {
             node,
             group: group.group.clone(),
             partitions: partitions.collect(),
             max_ranges: MAX_RANGES,
         };
-        let request = OwnRequest::<{ ApiKey::Shares.code() }>(request.encode());
-        let answer = client.call_within(
-            Target::Broker(node),
-            &request,
-            PATIENCE.min(client.timeout()),
-        );
-        let told = answer
-            .ok()
-            .and_then(|it| SharesResponse::decode(&it.0).ok()?.ok());
-        for ((_, position), told) in positions.into_iter().zip(told.unwrap_or_default()) {
+        let told = ask_leader(client, &request).unwrap_or_default();
+        for ((_, position), told) in positions.into_iter().zip(told) {
+            if let (Ok((told, _)), Some(stored)) = (&told, &mut position.stored) {
+                // Below feature version 3, only the leader counts them.
+                stored.expired = stored.expired.max(told.expired);
+            }
             position.unfinished = told.ok().map(|it| unfinished(it, position, &group.members));
         }
     }
+}
+
+fn ask_leader(client: &mut Client, request: &SharesRequest) -> DetailsResponse {
+    let (leader, patience) = (Target::Broker(request.node), PATIENCE.min(client.timeout()));
+    let detailed = OwnRequest::<{ ApiKey::ShareDetails.code() }>(request.encode());
+    let told = match client.call_within(leader.clone(), &detailed, patience) {
+        Ok(answer) => DetailsResponse::decode(&answer.0).ok(),
+        Err(ClientError::Unsupported { .. }) => {
+            let plain = OwnRequest::<{ ApiKey::Shares.code() }>(detailed.0);
+            let answer = client.call_within(leader, &plain, patience).ok();
+            let told = answer.and_then(|it| SharesResponse::decode(&it.0).ok()?.ok());
+            let widened = |it: Result<_, _>| it.map(|it| (it, Details::default()));
+            told.map(|all| Ok(all.into_iter().map(widened).collect()))
+        }
+        Err(_) => None,
+    };
+    told.unwrap_or(Err(ErrorCode::BrokerNotAvailable))
 }
 
 fn place_of(client: &mut Client, position: &Position) -> Option<(NodeId, TopicPartition)> {
@@ -243,7 +311,11 @@ fn place_of(client: &mut Client, position: &Position) -> Option<(NodeId, TopicPa
     ))
 }
 
-fn unfinished(told: SharedPartition, position: &Position, members: &[GroupMember]) -> Unfinished {
+fn unfinished(
+    (told, details): (SharedPartition, Details),
+    position: &Position,
+    members: &[GroupMember],
+) -> Unfinished {
     let records = |range: RecordRange| {
         let (state, left_ms, member) = match range.state {
             RangeState::Available => ("available", None, None),
@@ -267,16 +339,18 @@ fn unfinished(told: SharedPartition, position: &Position, members: &[GroupMember
             member,
         }
     };
+    let age = |at: i64| now_ms().saturating_sub(at);
+    let overdue_ms = (position.stored.as_ref()).and_then(|it| it.next_due_ms.map(age));
+    let oldest_age_ms = told.start_timestamp_ms.map(|at| age(at).max(0));
     Unfinished {
-        oldest_age_ms: told
-            .start_timestamp_ms
-            .map(|at| now_ms().saturating_sub(at).max(0)),
+        oldest_age_ms: oldest_age_ms.max(overdue_ms.filter(|it| *it >= 0)),
         held: told.held,
         delayed: told.delayed,
-        expired: told.expired,
+        blocked: details.blocked,
         dead_letters: told.dead_letters,
         dead_letter_error: told.trouble,
         records: told.ranges.into_iter().map(records).collect(),
+        details,
     }
 }
 

@@ -30,8 +30,26 @@ pub struct ShareStart<'a> {
     pub partition: i32,
     /// The start offset.
     pub offset: i64,
-    /// The encoded states of the records behind it. Only Chronik takes them.
-    pub ranges: Option<Bytes>,
+    /// The states of the records behind it. Only Chronik takes them.
+    pub ranges: Option<ShareRanges>,
+}
+
+/// The encoded states of records, in the two forms that brokers know.
+#[derive(Debug)]
+pub struct ShareRanges {
+    /// Kafka's ranges, for a broker that ignores the other form.
+    pub plain: Option<Bytes>,
+    /// With the ends of back-offs and the waiting and cancelled records, from feature version 3 on.
+    pub whole: Option<Bytes>,
+}
+
+/// The epoch of a share group, which each member raises, and the number of its members.
+pub fn share_group_use(group: &str) -> TypedCall<ShareGroupDescribeRequest, Answer<(i32, usize)>> {
+    let request = ShareGroupDescribeRequest::default().with_group_ids(vec![wire_group(group)]);
+    TypedCall::new(request, |response| {
+        let group = response.groups.first().ok_or(BrokerError::LEFT_OUT)?;
+        check(group.error_code, None).map(|()| (group.group_epoch, group.members.len()))
+    })
 }
 
 /// The topics that the members of a share group subscribe to.
@@ -63,7 +81,9 @@ pub fn alter_share_offsets(
     starts: &[ShareStart<'_>],
 ) -> TypedCall<AlterShareGroupOffsetsRequest, Vec<BrokerError>> {
     let partitions = starts.iter().map(|it| {
-        let tags = it.ranges.iter().map(|ranges| (RANGES_TAG, ranges.clone()));
+        let tags = it.ranges.iter();
+        let tags = tags.flat_map(|it| [(RANGES_TAG, &it.plain), (PROGRESS_TAG, &it.whole)]);
+        let tags = tags.filter_map(|(tag, bytes)| Some((tag, bytes.clone()?)));
         let partition = AlterShareGroupOffsetsRequestPartition::default()
             .with_partition_index(it.partition)
             .with_start_offset(it.offset)
@@ -141,5 +161,6 @@ pub fn share_leader_epoch(
     })
 }
 
-/// The tagged field of a partition in which Chronik takes its ranges.
+/// The tagged fields of a partition for [`ShareRanges::plain`] and [`ShareRanges::whole`].
 const RANGES_TAG: i32 = 10_000;
+const PROGRESS_TAG: i32 = 10_001;

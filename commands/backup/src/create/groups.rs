@@ -6,7 +6,7 @@ use chronik_cli::CommandError;
 use chronik_cli::transfer::cluster::{Cluster, Owner};
 use chronik_cli::transfer::state::{Settings, SharePartition};
 use chronik_client::ClientError;
-use chronik_model::IntoBTree;
+use chronik_model::{IntoBTree, Offset};
 
 use super::copy::without_snapshot;
 use crate::snapshot::{Group, ShareGroup, Snapshot};
@@ -112,7 +112,7 @@ fn read_share_group(
     let mut positions = cluster.share_starts(&name)?;
     if let Err(why) = cluster.add_share_ranges(&name, &mut positions) {
         notes.push(format!(
-            "share group {name} has only its start offsets, so a restore repeats some finished records: {why}"
+            "share group {name} has only its start offsets, so a restore repeats some finished or cancelled records: {why}"
         ));
     }
     let mut partitions: Vec<_> = positions.into_values().collect();
@@ -131,22 +131,14 @@ fn with_added(
         && let Some(partition) = last.partition.checked_add(1)
         && end(&last.topic, partition).is_some()
     {
-        all.push(SharePartition {
-            topic: last.topic.clone(),
-            partition,
-            start: 0,
-            ranges: Vec::new(),
-        });
+        all.push(SharePartition::at(last.topic.clone(), partition, 0));
     }
     all
 }
 
 /// After a restore, other records take the offsets from `end` on.
 fn cut(partition: &mut SharePartition, end: i64) {
-    let start = partition.start.min(end);
-    partition.start = start;
-    partition.ranges.retain_mut(|range| {
-        (range.first, range.end) = (range.first.max(start), range.end.min(end));
-        range.first < range.end
-    });
+    let mut state = partition.state();
+    state.cut(Offset(end));
+    partition.set_state(&state);
 }

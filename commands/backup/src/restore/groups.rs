@@ -11,6 +11,7 @@ use chronik_model::IntoBTree;
 use super::plan::Plan;
 use crate::snapshot::ShareGroup;
 
+const DELAY_KEY: &str = "chronik.share.delay.ms";
 const CHOOSE: &str = "choose with --groups NAMES or --groups none";
 
 /// Finds what speaks against restoring the share groups of a plan, or against another group in the place of one.
@@ -48,12 +49,34 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Sets the state of a share group. Members may have joined since an earlier run did so.
-pub(super) fn restore(group: &ShareGroup, cluster: &mut Cluster) -> Result<(), CommandError> {
-    match cluster.set_share_state(&group.name, &group.partitions) {
-        Err(_) if is_in_place(group, cluster)? => Ok(()),
-        result => Ok(result?),
+/// Sets the state of a share group that has its settings. Members may have joined since an earlier run did so. Returns notes.
+pub(super) fn restore(
+    group: &ShareGroup,
+    cluster: &mut Cluster,
+) -> Result<Vec<String>, CommandError> {
+    let name = &group.name;
+    match cluster.set_share_state(name, &group.partitions) {
+        Err(_) if is_in_place(group, cluster)? => return Ok(Vec::new()),
+        result => result?,
     }
+    let (mut waiting, mut has_cancelled, mut notes) = (0_u64, false, Vec::new());
+    for state in group.partitions.iter().map(SharePartition::state) {
+        waiting = waiting.saturating_add(state.supplement.waiting);
+        has_cancelled |= !state.supplement.cancelled.is_empty();
+    }
+    if (waiting > 0 || has_cancelled) && !cluster.takes_share_progress()? {
+        notes.push(format!(
+            "share group {name} gets its waiting and cancelled records at once, and the finished ones behind a waiting one again, as this cluster is below feature version 3. To avoid that, finish its upgrade, delete the topics and restore again"
+        ));
+    } else if waiting > 0
+        && let Ok((own, _)) = cluster.settings(Owner::Group(name))
+        && own.get(DELAY_KEY).is_none_or(|it| it == "-1")
+    {
+        notes.push(format!(
+            "share group {name} has no delay here, so it gets its waiting records at once. Before you start its members, run: config set --group {name} {DELAY_KEY}=MILLISECONDS"
+        ));
+    }
+    Ok(notes)
 }
 
 /// Gives groups the settings that they had. A value of the cluster's own stays. Returns notes.

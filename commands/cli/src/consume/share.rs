@@ -7,7 +7,7 @@ use chronik_admin::groups::{self, ResetTo, TopicSelection};
 use chronik_client::{Client, ClientError, ClientResult, Lent, ShareMember};
 use chronik_model::batch::{RecordView, batches, records};
 use chronik_model::compression::Decompressor;
-use chronik_model::{ErrorCode, Offset};
+use chronik_model::{ErrorCode, Offset, TopicName};
 use chronik_protocol::share::{AcknowledgementBatch, acknowledge};
 
 use super::args::Acknowledge;
@@ -33,32 +33,15 @@ impl Worker<'_> {
     /// Reads until the count is reached, or no record has come for `idle_limit`.
     pub(super) fn run(mut self, group: &str, idle_limit: Option<Duration>) -> ClientResult<()> {
         let mut member = ShareMember::new(self.client, group, &self.args.topic)?;
-        self.set_start(group)?;
+        // Without an argument that says where, the group's settings decide.
+        if self.args.start() != ResetTo::Latest {
+            start_at(self.client, group, &self.args.topic, self.args.start())?;
+        }
         let read = self.read(&mut member, idle_limit);
         if !read.as_ref().is_err_and(ClientError::is_nobody) {
             member.leave(self.client);
         }
         read
-    }
-
-    /// A group that has not begun with the topic begins where the arguments say. Without any, its settings decide.
-    fn set_start(&mut self, group: &str) -> ClientResult<()> {
-        let topic = &self.args.topic;
-        let to = self.args.start();
-        if to == ResetTo::Latest || groups::has_started(self.client, group, topic)? {
-            return Ok(());
-        }
-        let whole = TopicSelection::whole(topic);
-        match groups::reset_shared(self.client, group, &[whole], to, true) {
-            // Another member was quicker.
-            Err(error)
-                if error.code() == Some(ErrorCode::NonEmptyGroup)
-                    && groups::has_started(self.client, group, topic)? =>
-            {
-                Ok(())
-            }
-            reset => reset.map(drop),
-        }
     }
 
     fn read(&mut self, member: &mut ShareMember, idle_limit: Option<Duration>) -> ClientResult<()> {
@@ -100,41 +83,23 @@ impl Worker<'_> {
         lent: &Lent,
         scratch: &mut Decompressor,
     ) -> ClientResult<Vec<AcknowledgementBatch>> {
-        let first = Offset(lent.acquired.first().map_or(0, |it| it.first_offset));
-        let unreadable = unreadable(&self.args.topic, lent.partition, first);
-        let mut printed = Vec::new();
-        for batch in batches(&lent.batches) {
-            let batch = batch.map_err(unreadable)?;
-            batch.check_crc().map_err(unreadable)?;
-            if batch.header().is_control() {
-                continue;
+        let args = self.args;
+        let kind = match args.acknowledge {
+            Acknowledge::Accept => acknowledge::ACCEPT,
+            Acknowledge::Release => acknowledge::RELEASE,
+            Acknowledge::Reject => acknowledge::REJECT,
+        };
+        let (mut printed, mut last) = (Vec::new(), i64::MAX);
+        each_acquired(&args.topic, lent, scratch, &mut |record, delivery_count| {
+            if is_done(args, self.printed) {
+                last = record.offset.0 - 1;
+                return Ok(false);
             }
-            for record in records(&batch, scratch, DECOMPRESS_LIMITS).map_err(unreadable)? {
-                let record = record.map_err(unreadable)?;
-                let offset = record.offset.0;
-                let at = lent.acquired.partition_point(|it| it.last_offset < offset);
-                let Some(range) = lent.acquired.get(at).filter(|it| it.first_offset <= offset)
-                else {
-                    continue;
-                };
-                if is_done(self.args, self.printed) {
-                    return Ok(acknowledgements(
-                        lent,
-                        &printed,
-                        offset - 1,
-                        self.args.acknowledge,
-                    ));
-                }
-                self.write(lent, &record, range.delivery_count)?;
-                printed.push(offset);
-            }
-        }
-        Ok(acknowledgements(
-            lent,
-            &printed,
-            i64::MAX,
-            self.args.acknowledge,
-        ))
+            self.write(lent, record, delivery_count)?;
+            printed.push((record.offset.0, kind));
+            Ok(true)
+        })?;
+        Ok(acknowledgements(lent, &printed, last))
     }
 
     fn write(
@@ -167,18 +132,64 @@ impl Worker<'_> {
     }
 }
 
-/// Runs of one type over the acquired offsets up to `last`. `printed` is in order.
-fn acknowledgements(
+/// Makes a group begin at `to`, unless it has begun with the topic.
+pub(crate) fn start_at(
+    client: &mut Client,
+    group: &str,
+    topic: &TopicName,
+    to: ResetTo,
+) -> ClientResult<()> {
+    if groups::has_started(client, group, topic)? {
+        return Ok(());
+    }
+    match groups::reset_shared(client, group, &[TopicSelection::whole(topic)], to, true) {
+        // Another member was quicker.
+        Err(error)
+            if error.code() == Some(ErrorCode::NonEmptyGroup)
+                && groups::has_started(client, group, topic)? =>
+        {
+            Ok(())
+        }
+        reset => reset.map(drop),
+    }
+}
+
+/// Shows `take` each record that the member holds, with its delivery count, until that returns `false`.
+pub(crate) fn each_acquired(
+    topic: &TopicName,
     lent: &Lent,
-    printed: &[i64],
+    scratch: &mut Decompressor,
+    take: &mut dyn FnMut(&RecordView<'_>, i16) -> ClientResult<bool>,
+) -> ClientResult<()> {
+    let first = Offset(lent.acquired.first().map_or(0, |it| it.first_offset));
+    let unreadable = unreadable(topic, lent.partition, first);
+    for batch in batches(&lent.batches) {
+        let batch = batch.map_err(unreadable)?;
+        batch.check_crc().map_err(unreadable)?;
+        if batch.header().is_control() {
+            continue;
+        }
+        for record in records(&batch, scratch, DECOMPRESS_LIMITS).map_err(unreadable)? {
+            let record = record.map_err(unreadable)?;
+            let offset = record.offset.0;
+            let at = lent.acquired.partition_point(|it| it.last_offset < offset);
+            if let Some(range) = lent.acquired.get(at).filter(|it| it.first_offset <= offset)
+                && !take(&record, range.delivery_count)?
+            {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Runs of one type over the acquired offsets up to `last`. `kinds` has the offset and type of each record, in order. The
+/// other offsets are gaps.
+pub(crate) fn acknowledgements(
+    lent: &Lent,
+    kinds: &[(i64, i8)],
     last: i64,
-    how: Acknowledge,
 ) -> Vec<AcknowledgementBatch> {
-    let kind = match how {
-        Acknowledge::Accept => acknowledge::ACCEPT,
-        Acknowledge::Release => acknowledge::RELEASE,
-        Acknowledge::Reject => acknowledge::REJECT,
-    };
     let mut runs: Vec<AcknowledgementBatch> = Vec::new();
     let mut add = |first_offset: i64, last_offset: i64, kind: i8| match runs.last_mut() {
         _ if last_offset < first_offset => {}
@@ -191,10 +202,10 @@ fn acknowledgements(
             acknowledge_types: vec![kind],
         }),
     };
-    let mut printed = printed.iter().copied().peekable();
+    let mut kinds = kinds.iter().copied().peekable();
     for range in &lent.acquired {
         let mut next = range.first_offset;
-        while let Some(offset) = printed.next_if(|it| *it <= range.last_offset) {
+        while let Some((offset, kind)) = kinds.next_if(|it| it.0 <= range.last_offset) {
             add(next, offset - 1, acknowledge::GAP);
             add(offset, offset, kind);
             next = offset + 1;
@@ -225,7 +236,8 @@ mod tests {
             acquired: [(0, 1), (2, 3), (8, 1_000_000_000)].map(range).into(),
         };
         let check = |printed: &[i64], last, expected: &[(i64, i64, i8)]| {
-            let runs = acknowledgements(&lent, printed, last, Acknowledge::Reject).into_iter();
+            let kinds = Vec::from_iter(printed.iter().map(|it| (*it, acknowledge::REJECT)));
+            let runs = acknowledgements(&lent, &kinds, last).into_iter();
             let runs = runs.map(|it| (it.first_offset, it.last_offset, it.acknowledge_types[0]));
             assert_eq!(Vec::from_iter(runs), expected);
         };

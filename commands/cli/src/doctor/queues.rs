@@ -1,7 +1,8 @@
 //! What `doctor` finds of share groups. A cluster without any has no finding.
 
-use chronik_admin::groups::{self, Group, Position};
-use chronik_client::{Client, IfMissing, calls, is_unknown_topic};
+use chronik_admin::configs::{self, ConfigEntry, ConfigResource};
+use chronik_admin::groups::{self, Group, Position, Stored};
+use chronik_client::{Client, IfMissing, calls, is_unknown_topic, now_ms};
 use chronik_model::{ErrorCode, TopicName};
 use chronik_status::Finding;
 
@@ -13,6 +14,8 @@ const MAX_GROUPS: usize = 100;
 /// The oldest record of a group is a warning from this age on, or from this attempt on.
 const OLD_MS: i64 = 15 * 60_000;
 const MANY_ATTEMPTS: i16 = 3;
+/// For so long after its last loss, the lost records of a partition are a warning.
+const RECENT_MS: i64 = 24 * 3_600_000;
 
 pub(super) fn examine(client: &mut Client) -> Vec<Finding> {
     if !may_have_state(client) {
@@ -24,7 +27,10 @@ pub(super) fn examine(client: &mut Client) -> Vec<Finding> {
     let mut findings = Vec::new();
     for name in listed.iter().take(MAX_GROUPS).map(|it| &it.group) {
         match groups::describe(client, name) {
-            Ok(group) => findings.extend(of_group(&group)),
+            Ok(group) => {
+                findings.extend(of_group(&group));
+                findings.extend(of_delay(client, &group));
+            }
             Err(error) if error.code() == Some(ErrorCode::GroupAuthorizationFailed) => {
                 let message =
                     format!("you may not describe share group {name}, so it was not checked");
@@ -90,7 +96,24 @@ fn of_group(group: &Group) -> Vec<Finding> {
             "They stay unfinished until it can. Create or repair the topic that errors.deadletterqueue.topic.name of the group names.",
         ));
     }
-    let expired: u64 = known.map(|(_, it)| it.expired).sum();
+    findings.extend(of_losses(group));
+    findings
+}
+
+fn of_losses(group: &Group) -> Vec<Finding> {
+    let (name, mut findings) = (&group.group, Vec::new());
+    let stored = group.partitions.iter().filter_map(|it| it.stored.as_ref());
+    // Below feature version 3 a loss has no time.
+    let recent = stored.filter(|it| it.last_loss_ms.is_none_or(|at| at > now_ms() - RECENT_MS));
+    let sum = |count: fn(&Stored) -> u64| recent.clone().map(count).fold(0, u64::saturating_add);
+    let (given_up, expired) = (sum(|it| it.given_up), sum(|it| it.expired));
+    if given_up > 0 {
+        findings.push(Finding::warning(
+            CHECK,
+            format!("share group {name} has dropped {given_up} records that used up their attempts"),
+            "Find out why its members fail. To keep such records, set errors.deadletterqueue.topic.name on the group.",
+        ));
+    }
     if expired > 0 {
         findings.push(Finding::warning(
             CHECK,
@@ -101,12 +124,85 @@ fn of_group(group: &Group) -> Vec<Finding> {
     findings
 }
 
+/// Looks at the topics of a group with a delay, as far as the caller may read their settings.
+fn of_delay(client: &mut Client, group: &Group) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for partitions in group.partitions.chunk_by(|a, b| a.topic == b.topic) {
+        let delayed = |it: &Position| {
+            Some((
+                TopicName::new(&it.topic).ok()?,
+                it.stored.as_ref()?.delay_ms?,
+            ))
+        };
+        let Some((topic, delay_ms)) = partitions.iter().find_map(delayed) else {
+            continue;
+        };
+        let entries = configs::entries(client, &ConfigResource::Topic(topic.clone()), &[]);
+        for (risk, advice) in risks(&entries.unwrap_or_default(), delay_ms) {
+            let message = format!(
+                "share group {} has a delay, and {topic} {risk}",
+                group.group
+            );
+            findings.push(Finding::warning(CHECK, message, advice));
+        }
+    }
+    findings
+}
+
+/// What the settings of a topic do to records that wait, and the advice for each.
+fn risks(entries: &[ConfigEntry], delay_ms: i64) -> Vec<(&'static str, &'static str)> {
+    let text = |key: &str| {
+        let entry = entries.iter().find(|it| it.key == key);
+        entry.and_then(|it| it.value.as_deref()).unwrap_or_default()
+    };
+    let limit = |key: &str| text(key).parse::<i64>().ok().filter(|it| *it >= 0);
+    let deletes = text("cleanup.policy").contains("delete");
+    // Retention counts from the timestamp, but local retention from the write at the latest.
+    let ahead_ms = limit("message.timestamp.after.max.ms")
+        .filter(|_| text("message.timestamp.type") == "CreateTime");
+    let longest_ms = delay_ms.saturating_add(ahead_ms.unwrap_or(0));
+    let is_tiered = text("remote.storage.enable") == "true";
+    let all = [
+        (
+            text("cleanup.policy").contains("compact"),
+            "is compacted, so a newer record with the same key can remove one that waits",
+            "Unless you mean that, set cleanup.policy=delete on the topic.",
+        ),
+        (
+            deletes && limit("retention.bytes").is_some(),
+            "has retention.bytes, which can delete records that wait",
+            "Set retention.bytes=-1 on the topic, and limit it by retention.ms.",
+        ),
+        (
+            deletes && limit("retention.ms").is_some_and(|it| it <= delay_ms),
+            "deletes records before they are due",
+            "Raise retention.ms of the topic well above chronik.share.delay.ms of the group.",
+        ),
+        (
+            is_tiered && limit("local.retention.ms").is_some_and(|it| it < longest_ms),
+            "keeps records on disk for less than the longest delay, so some come late, from object storage",
+            "Raise local.retention.ms of the topic above its message.timestamp.after.max.ms plus the group's chronik.share.delay.ms.",
+        ),
+    ];
+    all.iter()
+        .filter(|it| it.0)
+        .map(|it| (it.1, it.2))
+        .collect()
+}
+
 fn of_oldest(group: &Group, position: &Position, age_ms: i64) -> Finding {
     let oldest = position.oldest();
     let offset = oldest
         .map(|it| it.first)
-        .or(position.committed)
-        .unwrap_or(0);
+        .or_else(|| position.first_unfinished());
+    let is_overdue = (position.stored.as_ref().and_then(|it| it.next_due_ms))
+        .is_some_and(|due_ms| now_ms().saturating_sub(due_ms) >= age_ms);
+    // Only a read would tell the offset of the next waiting record.
+    let (offset, oldest) = if is_overdue {
+        (None, None)
+    } else {
+        (offset, oldest)
+    };
     let standing = match oldest {
         Some(it) => match (&it.member, it.client_id.as_ref().zip(it.host.as_ref())) {
             (Some(member), Some((client_id, host))) => {
@@ -116,16 +212,19 @@ fn of_oldest(group: &Group, position: &Position, age_ms: i64) -> Finding {
                 )
             }
             (Some(member), None) => format!("member {member} holds it in attempt {}", it.attempts),
+            (None, _) if it.attempts == 0 => "it waits for a member".to_owned(),
             (None, _) => format!("it is {} after attempt {}", it.state, it.attempts),
         },
         None if group.members.is_empty() => "the group has no members".to_owned(),
         None => "it waits for a member".to_owned(),
     };
     let (name, lag, topic, index) = (&group.group, group.lag, &position.topic, position.partition);
-    let message = format!(
-        "share group {name} has a lag of {lag}; its oldest record, {topic} [{index}] offset {offset}, is {} old, and {standing}",
-        age(age_ms)
-    );
+    let how_old = age(age_ms);
+    let record = match offset {
+        Some(it) => format!("its oldest record, {topic} [{index}] offset {it}, is {how_old} old"),
+        None => format!("a record of {topic} [{index}] has been due for {how_old}"),
+    };
+    let message = format!("share group {name} has a lag of {lag}; {record}, and {standing}");
     Finding::ok(CHECK, message).warn_if(
         age_ms >= OLD_MS || oldest.is_some_and(|it| it.attempts >= MANY_ATTEMPTS),
         "See who holds what with: chronik group describe GROUP --records",
@@ -140,29 +239,54 @@ mod tests {
     use super::*;
 
     /// A change of a sound partition; and the level, words of the message and words of the advice.
-    type Row = (fn(&mut Unfinished), Level, &'static str, &'static str);
+    type Row = (
+        fn(&mut Unfinished, &mut Stored),
+        Level,
+        &'static str,
+        &'static str,
+    );
 
     #[rustfmt::skip]
     const STOPS: &[Row] = &[
-        (|_| (), Level::Ok, "has a lag of 0", ""),
-        (|it| it.oldest_age_ms = Some(OLD_MS), Warning, "the group has no members", "group describe"),
-        (|it| it.dead_letter_error = Some("no topic".into()), Problem, "no topic", "errors.deadletterqueue.topic.name"),
-        (|it| it.expired = 4, Warning, "has lost 4 records", "raise the retention"),
+        (|_, _| (), Level::Ok, "has a lag of 0", ""),
+        (|it, _| it.oldest_age_ms = Some(OLD_MS), Warning, "the group has no members", "group describe"),
+        (|it, _| it.dead_letter_error = Some("no topic".into()), Problem, "no topic", "errors.deadletterqueue.topic.name"),
+        (|_, it| it.expired = 4, Warning, "has lost 4 records", "raise the retention"),
+        (|_, it| it.given_up = 3, Warning, "has dropped 3 records", "errors.deadletterqueue.topic.name"),
+        (|_, it| (it.given_up, it.last_loss_ms) = (3, Some(1)), Level::Ok, "has a lag of 0", ""),
     ];
+
+    #[test]
+    fn local_retention_has_to_cover_timestamps_that_lie_ahead() {
+        let count = |timestamp_type, local_ms| {
+            let settings = [
+                ("remote.storage.enable", "true"),
+                ("message.timestamp.after.max.ms", "900"),
+                ("message.timestamp.type", timestamp_type),
+                ("local.retention.ms", local_ms),
+            ];
+            let entries = settings.map(|(key, value)| ConfigEntry {
+                key: key.to_owned(),
+                value: Some(value.to_owned()),
+                source: "",
+                sensitive: false,
+                read_only: false,
+                counts: None,
+            });
+            risks(&entries, 100).len()
+        };
+        assert_eq!(
+            ["999", "1000", "-2"].map(|it| count("CreateTime", it)),
+            [1, 0, 0]
+        );
+        assert_eq!(["99", "100"].map(|it| count("LogAppendTime", it)), [1, 0]);
+    }
 
     #[test]
     fn each_stop_of_a_queue_has_a_finding_that_says_what_to_do() {
         for (change, level, message, advice) in STOPS {
-            let mut unfinished = Unfinished {
-                oldest_age_ms: None,
-                held: 0,
-                delayed: 0,
-                expired: 0,
-                dead_letters: 0,
-                dead_letter_error: None,
-                records: Vec::new(),
-            };
-            change(&mut unfinished);
+            let (mut unfinished, mut stored) = (Unfinished::default(), Stored::default());
+            change(&mut unfinished, &mut stored);
             let partitions = vec![Position {
                 topic: "t".to_owned(),
                 partition: 0,
@@ -172,6 +296,7 @@ mod tests {
                 member: None,
                 client_id: None,
                 host: None,
+                stored: Some(stored),
                 unfinished: Some(unfinished),
             }];
             let group = Group {

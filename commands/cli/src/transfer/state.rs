@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 pub use chronik_client::calls::{Acl, CommittedOffset};
+use chronik_mirror::share_state::{ShareState, range};
 use chronik_model::Offset;
-use chronik_share::state::{DeliveryState, StoredRange};
 use serde::{Deserialize, Serialize};
 
 /// Values by key.
@@ -28,8 +28,11 @@ pub struct SharePartition {
     pub partition: i32,
     /// All offsets below it are finished.
     pub start: i64,
-    /// Offsets outside them were never delivered.
+    /// Offsets outside them were never delivered. They are left out if records wait, which 0.3.0 would take for finished ones.
     pub ranges: Vec<ShareRange>,
+    /// Takes the place of the ranges if they do not say everything. See [`ShareState::to_text`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<String>,
 }
 
 /// Offsets in one delivery state.
@@ -55,15 +58,39 @@ impl Quota {
     }
 }
 
-impl ShareRange {
-    /// `None` if no state can have it. Its records are then delivered again.
-    pub fn stored(&self) -> Option<StoredRange> {
-        let is_possible = (0..self.end).contains(&self.first) && self.deliveries >= 0;
-        Some(StoredRange {
-            first: Offset(self.first),
-            end: Offset(self.end),
-            state: DeliveryState::from_code(self.state).filter(|_| is_possible)?,
-            delivery_count: self.deliveries,
+impl SharePartition {
+    /// Nothing is known of the records from `start` on.
+    pub const fn at(topic: String, partition: i32, start: i64) -> Self {
+        Self {
+            topic,
+            partition,
+            start,
+            ranges: Vec::new(),
+            progress: None,
+        }
+    }
+
+    /// All that it says. Records of which it says something impossible are delivered again.
+    pub fn state(&self) -> ShareState {
+        let start = Offset(self.start);
+        let ranges = self.ranges.iter();
+        let ranges = ranges.filter_map(|it| range((it.first, it.end), it.state, it.deliveries));
+        let whole = (self.progress.as_ref()).and_then(|it| ShareState::of_text(start, it));
+        whole.unwrap_or_else(|| ShareState {
+            ranges: ranges.collect(),
+            ..ShareState::at(start)
         })
+    }
+
+    /// Replaces what it says.
+    pub fn set_state(&mut self, state: &ShareState) {
+        let ranges = state.plain_ranges().into_iter().map(|it| ShareRange {
+            first: it.first.0,
+            end: it.end.0,
+            state: it.state.code(),
+            deliveries: it.delivery_count,
+        });
+        (self.start, self.ranges) = (state.start.0, ranges.collect());
+        self.progress = state.to_text();
     }
 }

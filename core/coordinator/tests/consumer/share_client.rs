@@ -56,6 +56,7 @@ impl Shares {
                     start_offset: known.and_then(|it| it.1).map(Offset),
                     leader_epoch: LeaderEpoch::NONE,
                     lag: None,
+                    summary: chronik_model::ShareSummary::default(),
                 };
                 coordinator.state_seen(now, subject, *number, position);
             }

@@ -43,11 +43,11 @@ fn a_member_asks_quickly_until_its_partitions_have_a_state() {
 
 #[test]
 fn nothing_is_revoked_before_it_is_assigned() {
-    let mut shares = Shares::new(&[("a", 2)]);
+    let mut shares = Shares::new(&[("a", 3)]);
     let (epoch, partitions) = shares.join("m", &["a"]);
-    assert_eq!((partitions, shares.join("n", &["a"]).1), (2, 1));
-    assert_eq!(told(&mut shares, "m", epoch).2, Some(1));
-    shares.join("o", &["a"]);
+    assert_eq!((partitions, shares.join("n", &["a"]).1), (3, 3));
+    assert_eq!(shares.join("o", &["a"]).1, 2);
+    assert_eq!(told(&mut shares, "m", epoch).2, Some(2));
     let before = shares.describe();
     shares.world.restart();
     assert_eq!(shares.describe(), before);
@@ -57,11 +57,12 @@ fn nothing_is_revoked_before_it_is_assigned() {
 fn members_with_other_topics_get_only_their_own() {
     let mut shares = Shares::new(&[("a", 2), ("b", 3)]);
     let (epoch, _) = shares.join("m", &["a", "b"]);
-    assert_eq!(shares.join("n", &["a"]).1, 1);
-    assert_eq!(told(&mut shares, "m", epoch).2, Some(4));
+    assert_eq!(shares.join("n", &["a"]).1, 2);
+    // It keeps all five.
+    assert_eq!(told(&mut shares, "m", epoch).2, None);
     let epoch = shares.describe().unwrap().assignment_epoch;
     let fewer = shares.beat("m", epoch, A).unwrap();
-    assert_eq!(count(&fewer.assignment.unwrap()), 1);
+    assert_eq!(count(&fewer.assignment.unwrap()), 2);
 }
 
 #[test]

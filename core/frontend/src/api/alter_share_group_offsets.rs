@@ -3,6 +3,8 @@
 //! - It makes a missing group. All delivery counts of the partitions are forgotten.
 //! - A negative start offset leaves the choice to `share.auto.offset.reset`.
 //! - A restore puts the ranges of a partition into the tagged field [`RANGES_TAG`].
+//! - [`PROGRESS_TAG`] has them with the ends of back-offs and the supplement, and takes its place from feature version 3 on. Below
+//!   that it is ignored, as Kafka and older nodes ignore it.
 
 use bytes::Bytes;
 use chronik_controller::TopicImage;
@@ -16,7 +18,7 @@ use chronik_protocol::messages::alter_share_group_offsets_response::{
 use chronik_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, uuid,
 };
-use chronik_share::state::decode_ranges;
+use chronik_share::state::decode_progress;
 
 use super::groups::{ask, flatten};
 use super::partitions::{ByTopic, codes, existing};
@@ -25,6 +27,7 @@ use super::support::{ReplyTo, decode, text, topic_id_of};
 use super::{Context, HandlerError, Outcome, Request};
 
 const RANGES_TAG: i32 = 10_000;
+const PROGRESS_TAG: i32 = 10_001;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -39,13 +42,16 @@ pub(super) fn handle(
             partitions: partitions.map(|it| (it.partition_index, it)).collect(),
         }
     });
-    let mut starts = Vec::new();
+    let (mut starts, mut are_sound) = (Vec::new(), true);
+    let takes_progress = context.view.has_share_supplements();
     let slots = existing(context, wanted, |topic: &TopicImage, index, wanted| {
         let partition = TopicPartition {
             topic_id: topic.id,
             partition: PartitionIndex(index),
         };
-        starts.push((partition, start_of(&wanted)));
+        let start = start_of(&wanted, takes_progress);
+        are_sound &= start.is_some();
+        starts.push((partition, start.unwrap_or_default()));
     });
     // A refusal does not tell whether the topic exists.
     let ids = slots.iter().map(|topic| match topic.partitions.first() {
@@ -53,8 +59,6 @@ pub(super) fn handle(
         Some(_) => topic_id_of(context.view, &topic.name),
     });
     let ids: Vec<TopicId> = ids.collect();
-    let is_sound = |ranges: &Bytes| ranges.is_empty() || decode_ranges(ranges).is_some();
-    let are_sound = starts.iter().all(|(_, start)| is_sound(&start.ranges));
     let alter = ShareGroupRequest::AlterOffsets(starts);
     let (group_id, alter) = named_question(context.view, body.group_id, alter);
     let alter = alter.and_then(|it| are_sound.then_some(it).ok_or(ErrorCode::InvalidRequest));
@@ -73,12 +77,25 @@ pub(super) fn handle(
     ask(context, Read, (group_id, alter), PICK_CHANGED, finish)
 }
 
-/// The ranges are copied, so that the group does not keep the whole request in memory.
-fn start_of(wanted: &Wanted) -> ShareStart {
+/// `None` if the ranges are malformed, or [`RANGES_TAG`] has more than every node can store.
+fn start_of(wanted: &Wanted, takes_progress: bool) -> Option<ShareStart> {
     let offset = (wanted.start_offset >= 0).then_some(Offset(wanted.start_offset));
-    let ranges = offset.and_then(|_| wanted.unknown_tagged_fields.get(&RANGES_TAG));
-    let ranges = ranges.map_or_else(Bytes::new, |it| Bytes::copy_from_slice(it));
-    ShareStart { offset, ranges }
+    let tagged = |tag| {
+        let found = wanted.unknown_tagged_fields.get(&tag);
+        found.filter(|it| offset.is_some() && !it.is_empty())
+    };
+    let progress = tagged(PROGRESS_TAG).filter(|_| takes_progress);
+    let mut ranges = Bytes::new();
+    if let Some(bytes) = progress.or_else(|| tagged(RANGES_TAG)) {
+        let (found, supplement) = decode_progress(bytes)?;
+        let has_backoff = found.iter().any(|it| it.backoff_until_ms.is_some());
+        if progress.is_none() && (has_backoff || !supplement.is_empty()) {
+            return None;
+        }
+        // With the same bytes, the group would keep the whole request in memory.
+        ranges = Bytes::copy_from_slice(bytes);
+    }
+    Some(ShareStart { offset, ranges })
 }
 
 fn topic_response(

@@ -1,6 +1,8 @@
 //! DescribeShareGroupOffsets (API 90), v0 to v1 (KIP-932): the start offsets of share groups.
 //!
 //! - v1 adds the lag (KIP-1226). A partition whose leader does not answer has an error, and still its start offset.
+//! - Records that wait for their time are no lag. Once the next of them is due, the lag is at least 1.
+//! - [`SUMMARY_TAG`] tells of waiting and lost records.
 //! - An unknown group, topic or partition has the start offset -1 and no error.
 //! - Without topics the request stands for all that the group has and the client may describe.
 
@@ -14,9 +16,10 @@ use chronik_model::rights::Operation::Describe;
 use chronik_model::{ErrorCode, PartitionIndex, TopicId, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::GroupId;
+use chronik_protocol::own::shares::{Field, SUMMARY_TAG, SummaryTag};
 use chronik_protocol::share::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, DescribedGroup,
-    DescribedPartition, DescribedTopic, OffsetsTopic,
+    DescribedPartition, DescribedTopic, OffsetsTopic, Tags,
 };
 use chronik_security::authorizer::Resource;
 
@@ -25,7 +28,12 @@ use super::share_groups::{explain, question};
 use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
 
-type Positions = BTreeMap<TopicPartition, SharePosition>;
+/// What was found of one group.
+struct Positions {
+    partitions: BTreeMap<TopicPartition, SharePosition>,
+    delay_ms: Option<i64>,
+    now_ms: i64,
+}
 
 /// A topic of the request, with its id or why it has none.
 type Named = (OffsetsTopic, Result<TopicId, ErrorCode>);
@@ -44,17 +52,24 @@ pub(super) fn handle(
         let topics = group.topics.map(|topics| resolve(context, topics));
         let wanted = topics.as_deref().map(partitions);
         let describe = Ok(ShareGroupRequest::DescribeOffsets(wanted));
+        let delay_ms = context.view.share_config(&group.group_id).delay_ms;
         let group_id = GroupId(text(group.group_id));
         questions.push(question(context.view, group_id, describe));
-        named.push(topics);
+        named.push((topics, delay_ms));
     }
     let (image, permissions) = (Arc::clone(&context.view.image), context.permissions());
+    let now_ms = context.now.wall_ms;
     let pick = pick!(GroupResponse::Share(ShareGroupResponse::Offsets(found)) => found);
     ask_each(context, Describe, questions, pick, move |answers| {
         let groups = answers.into_iter().zip(named);
-        let groups = groups.map(|((group_id, answer), named)| {
+        let groups = groups.map(|((group_id, answer), (named, delay_ms))| {
             let error = answer.as_ref().err().copied().unwrap_or(ErrorCode::None);
-            let topics = answer.map(|found| match named {
+            let found = answer.map(|partitions| Positions {
+                partitions,
+                delay_ms,
+                now_ms,
+            });
+            let topics = found.map(|found| match named {
                 Some(named) => named.into_iter().map(|it| topic(it, &found)).collect(),
                 None => all_topics(&image, &permissions, &found),
             });
@@ -95,7 +110,7 @@ fn all_topics(
     found: &Positions,
 ) -> Vec<DescribedTopic> {
     let mut by_id: BTreeMap<TopicId, Vec<i32>> = BTreeMap::new();
-    for it in found.keys() {
+    for it in found.partitions.keys() {
         by_id.entry(it.topic_id).or_default().push(it.partition.0);
     }
     let topics = by_id.into_iter().filter_map(|(topic_id, partitions)| {
@@ -117,8 +132,8 @@ fn topic((wanted, id): Named, found: &Positions) -> DescribedTopic {
     let refusal = refusal.filter(|error| *error == ErrorCode::TopicAuthorizationFailed);
     let topic_id = id.unwrap_or(TopicId::ZERO);
     let partitions = wanted.partitions.into_iter().map(|index| {
-        let position = found.get(&partition(topic_id, index));
-        let lag = position.and_then(|it| it.lag).unwrap_or(Ok(-1));
+        let position = found.partitions.get(&partition(topic_id, index));
+        let lag = position.and_then(|it| found.lag(it)).unwrap_or(Ok(-1));
         let error = refusal.or_else(|| lag.err()).unwrap_or(ErrorCode::None);
         DescribedPartition {
             partition_index: index,
@@ -128,13 +143,30 @@ fn topic((wanted, id): Named, found: &Positions) -> DescribedTopic {
             lag: lag.unwrap_or(-1),
             error_code: error.code(),
             error_message: explain(error),
-            ..DescribedPartition::default()
+            tags: position.map(|it| found.tags(it)).unwrap_or_default(),
         }
     });
     DescribedTopic {
         topic_name: wanted.topic_name,
         topic_id,
         partitions: partitions.collect(),
+    }
+}
+
+impl Positions {
+    fn lag(&self, position: &SharePosition) -> Option<Result<i64, ErrorCode>> {
+        let due = position.summary.due_since_ms(self.delay_ms, self.now_ms);
+        Some(position.lag?.map(|lag| lag.max(due.is_some().into())))
+    }
+
+    fn tags(&self, position: &SharePosition) -> Tags {
+        let told: SummaryTag = (position.summary, self.delay_ms);
+        let has_records = told.0.waiting > 0 || told.0.given_up > 0 || told.0.expired > 0;
+        let mut tags = Tags::new();
+        if position.start_offset.is_some() && (has_records || self.delay_ms.is_some()) {
+            tags.insert(SUMMARY_TAG, told.encode());
+        }
+        tags
     }
 }
 

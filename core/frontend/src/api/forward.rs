@@ -20,6 +20,7 @@ use chronik_protocol::messages::{
     DeleteGroupsResponse, DescribeConfigsRequest, DescribeConfigsResponse, OffsetFetchResponse,
 };
 use chronik_protocol::offsets::BY_ID_VERSION;
+use chronik_protocol::own::shares::{CancelRequest, DetailsResponse, Field, SharesRequest};
 use chronik_protocol::{ApiKey, Reader, TopicRef};
 use chronik_status::config::NODE_TAG;
 
@@ -37,6 +38,8 @@ pub(crate) const ANSWER_MS: i64 = 35_000;
 /// A rebalance lasts as long as its slowest member may take, which only the coordinator knows.
 const REBALANCE_MS: i64 = 3_600_000;
 const PREFIX_BYTES: usize = 4;
+/// Of the answer to one of Chronik's own requests.
+const HEADER_BYTES: usize = 4;
 
 /// Frames with the node that each is for, or came from.
 pub(crate) type Frames = Vec<(NodeId, Bytes)>;
@@ -157,6 +160,37 @@ pub(super) fn node_first(incoming: Incoming<'_>) -> Planned {
     let named = NodeId(Reader::new(incoming.request.body, false).i32()?);
     let is_live = incoming.context.view.image.live_epoch(named).is_some();
     incoming.for_one(is_live.then_some(named), ANSWER_MS)
+}
+
+/// The leader of each partition in a ShareDetails.
+pub(super) fn share_leaders(incoming: Incoming<'_>) -> Planned {
+    let (view, reply) = (incoming.context.view, ReplyTo::new(incoming.request));
+    let read =
+        |frame: Bytes| DetailsResponse::decode(&frame.slice(HEADER_BYTES.min(frame.len())..));
+    let Ok(mut merged) = read(incoming.refusal()?.slice(PREFIX_BYTES..))? else {
+        return Ok(None);
+    };
+    let mut owners = Vec::new();
+    for (it, _) in SharesRequest::decode(incoming.request.body)?.partitions {
+        owners.push(leaders(view, TopicRef::Id(it.topic_id))(it.partition.0).ok());
+    }
+    let nodes = owners.iter().flatten().copied().into_btree();
+    let merge = move |answers: Frames| {
+        for (node, frame) in answers {
+            let mut answer = read(frame)?.unwrap_or_default();
+            let given = owned_by(node, &owners, answer.iter_mut().collect());
+            replace(owned_by(node, &owners, merged.iter_mut().collect()), given);
+        }
+        reply.frame(&DetailsResponse::Ok(merged).encode())
+    };
+    incoming.plan(nodes, ANSWER_MS, Box::new(merge))
+}
+
+/// The leader of the partition in a CancelRecords.
+pub(super) fn cancelling_leader(incoming: Incoming<'_>) -> Planned {
+    let body = CancelRequest::decode(incoming.request.body)?;
+    let leader = leaders(incoming.context.view, TopicRef::Name(&body.topic))(body.partition);
+    incoming.for_one(leader.ok(), ANSWER_MS)
 }
 
 /// The leader of the schema registry's topic, for the steps of nodes.

@@ -2,6 +2,8 @@
 //!
 //! - It shows what the leader has in memory, and loads nothing.
 //! - A request for another node is answered with BROKER_NOT_AVAILABLE. A forwarding listener passes it on.
+//! - ShareDetails (API 10015) also tells which records wait for their time or for their key. It ignores the named node,
+//!   because a forwarding listener calls itself the leader of every partition.
 
 use std::sync::Arc;
 
@@ -10,10 +12,11 @@ use chronik_model::ErrorCode;
 use chronik_model::rights::Operation::Describe;
 use chronik_protocol::messages::TopicName;
 use chronik_protocol::own::shares::{
-    Field, RangeState, RecordRange, SharedPartition, SharesRequest, SharesResponse,
+    Details, DetailsResponse, Field, RangeState, RecordRange, SharedPartition, SharesRequest,
+    SharesResponse, WaitingBlock,
 };
 use chronik_security::authorizer::Resource;
-use chronik_share::partition::{self as leader, RangeView};
+use chronik_share::partition::{self as leader, PartitionView, RangeView};
 
 use super::partitions::{ByTopic, ask};
 use super::support::{ReplyTo, pick, text};
@@ -26,9 +29,24 @@ pub(super) fn handle(
     context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
+    describe(context, request, false)
+}
+
+pub(super) fn handle_details(
+    context: &Context<'_>,
+    request: &Request<'_>,
+) -> Result<Outcome, HandlerError> {
+    describe(context, request, true)
+}
+
+fn describe(
+    context: &Context<'_>,
+    request: &Request<'_>,
+    with_details: bool,
+) -> Result<Outcome, HandlerError> {
     let reply = ReplyTo::new(request);
     let body = SharesRequest::decode(request.body)?;
-    let is_here = body.node == context.view.node_id;
+    let is_here = with_details || body.node == context.view.node_id;
     let allowed = context.require(Describe, Resource::group(&body.group));
     if let Some(error) = allowed
         .err()
@@ -45,10 +63,10 @@ pub(super) fn handle(
             partitions: vec![(it.partition.0, *start)],
         }
     });
+    let config = context.view.share_config(&body.group);
+    let (delay_ms, is_read_committed) = (config.delay_ms.unwrap_or(0), config.read_committed);
     // This needs no state, which a leader lacks until a member fetches.
-    let refusal = context
-        .view
-        .dead_letter_refusal(&context.view.share_config(&body.group));
+    let refusal = context.view.dead_letter_refusal(&config);
     let group = Arc::<str>::from(body.group);
     let op = |_: &_, start| Ok(PartitionOp::DescribeShare(Arc::clone(&group), start));
     let max_ranges = (body.max_ranges as usize).min(MAX_RANGES / body.partitions.len().max(1));
@@ -60,26 +78,38 @@ pub(super) fn handle(
         pick,
         move |topics| {
             let answers = topics.into_iter().flat_map(|topic| topic.partitions);
-            let told =
-                answers.map(|(_, answer)| answer.map(|it| told(it, max_ranges, refusal.clone())));
-            reply.frame(&SharesResponse::Ok(told.collect()).encode())
+            let answers = answers.map(|(_, answer)| answer);
+            let told = |it: &DescribedShare| told(it, max_ranges, delay_ms, refusal.clone());
+            reply.frame(&if with_details {
+                let details = |it: &PartitionView| details(it, max_ranges, is_read_committed);
+                let both = |it: DescribedShare| {
+                    (told(&it), it.view.as_ref().map(details).unwrap_or_default())
+                };
+                DetailsResponse::Ok(answers.map(|it| it.map(both)).collect()).encode()
+            } else {
+                SharesResponse::Ok(answers.map(|it| Ok(told(&it?))).collect()).encode()
+            })
         },
     )
 }
 
-fn told(described: DescribedShare, max_ranges: usize, refusal: Option<String>) -> SharedPartition {
-    let start_timestamp_ms = described.start_timestamp_ms;
-    let Some(view) = described.view else {
+fn told(
+    described: &DescribedShare,
+    max_ranges: usize,
+    delay_ms: i64,
+    refusal: Option<String>,
+) -> SharedPartition {
+    let start_timestamp_ms = (described.start_timestamp_ms).map(|it| it.saturating_add(delay_ms));
+    let Some(view) = &described.view else {
         return SharedPartition {
             start_timestamp_ms,
             trouble: refusal,
             ..SharedPartition::default()
         };
     };
-    let count = |state| {
-        let ranges = view.ranges.iter().filter(|it| it.state == state);
-        ranges.map(|it| it.last.0.abs_diff(it.first.0) + 1).sum()
-    };
+    let count = |state| count(view, state);
+    // Thousands of them would push the held ones out of the list.
+    let listed = (view.ranges.iter()).filter(|it| it.state != leader::RangeState::Blocked);
     SharedPartition {
         start_timestamp_ms,
         held: count(leader::RangeState::Held),
@@ -87,8 +117,31 @@ fn told(described: DescribedShare, max_ranges: usize, refusal: Option<String>) -
         expired: view.counters.expired,
         dead_letters: count(leader::RangeState::Archiving),
         trouble: refusal.or_else(|| view.dead_letter_error.as_deref().map(str::to_owned)),
-        ranges: view.ranges.iter().take(max_ranges).map(range).collect(),
+        ranges: listed.take(max_ranges).map(range).collect(),
     }
+}
+
+fn details(view: &PartitionView, most: usize, is_read_committed: bool) -> Details {
+    let keys = view.blocking_keys.iter().map(|it| (it.first, it.behind));
+    let blocks = view.next_blocks.iter().map(|it| WaitingBlock {
+        start: it.span.start,
+        end: it.span.end,
+        cursor_ms: it.cursor_ms,
+        earliest_ms: it.earliest_ms,
+    });
+    let cancelled = (view.supplement.cancelled.iter()).map(|it| (it.span.start, it.span.end));
+    Details {
+        is_read_committed,
+        blocked: count(view, leader::RangeState::Blocked),
+        blocking_keys: keys.take(most).collect(),
+        next_blocks: blocks.take(most).collect(),
+        cancelled: cancelled.take(most).collect(),
+    }
+}
+
+fn count(view: &PartitionView, state: leader::RangeState) -> u64 {
+    let ranges = view.ranges.iter().filter(|it| it.state == state);
+    ranges.map(|it| it.last.0.abs_diff(it.first.0) + 1).sum()
 }
 
 fn range(range: &RangeView) -> RecordRange {
@@ -98,7 +151,7 @@ fn range(range: &RangeView) -> RecordRange {
         last: range.last,
         attempts: range.attempts,
         state: match range.state {
-            leader::RangeState::Available => RangeState::Available,
+            leader::RangeState::Available | leader::RangeState::Blocked => RangeState::Available,
             leader::RangeState::Delayed => RangeState::Delayed { left_ms },
             leader::RangeState::Held => RangeState::Held {
                 member: range.holder.as_deref().unwrap_or_default().to_owned(),

@@ -1,5 +1,5 @@
-//! ShareFetch (key 78) and ShareAcknowledge (key 79), versions 1 and 2 (KIP-932). Version 2 brings `record_limit` (KIP-1206) and
-//! the renewal of locks (KIP-1222).
+//! ShareFetch (key 78) and ShareAcknowledge (key 79), versions 1 and 2 (KIP-932). Version 2 brings the renewal of locks
+//! (KIP-1222) and the choice of `record_limit` (KIP-1206), which here always holds for version 1.
 //!
 //! A request first takes its epoch from its session. Then its acknowledgements go to their shards, and a fetch acquires records
 //! when its reply would be the next of its connection. The reply leaves when the acknowledgements are durable.
@@ -21,8 +21,8 @@ use chronik_share::session::Stepped;
 use crate::api::{HandlerError, Request};
 use crate::step_context::StepContext;
 use crate::{Forwarding, Frontend, FrontendOutput, Slot};
-use acquiring::Acquiring;
 pub(crate) use acquiring::Lent;
+use acquiring::{Acquiring, PARTIAL_WAIT_MS, has_other_leaders};
 use answer::Answer;
 use asked::Asked;
 
@@ -269,8 +269,14 @@ impl ShareRequests {
         }
         pending.acknowledge(cx);
         if !readable.is_empty() {
-            let acquiring =
-                Acquiring::new(readable, cx.env.config.shard_count, pending.asked.wants);
+            let mut wants = pending.asked.wants;
+            // To keep its limit, such a client asks one node at a time. Behind a forwarding listener it sees only one.
+            let takes_turns =
+                wants.is_record_limit && pending.client_id.is_none() && !pending.asked.is_forwarded;
+            if takes_turns && has_other_leaders(&cx.env.view, &readable) {
+                wants.max_wait_ms = wants.max_wait_ms.min(PARTIAL_WAIT_MS);
+            }
+            let acquiring = Acquiring::new(readable, cx.env.config.shard_count, wants);
             pending.stage = Stage::Acquiring(acquiring);
             cx.connections.look_at(ticket.connection);
         }

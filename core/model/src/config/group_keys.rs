@@ -33,16 +33,20 @@ pub fn validate_group(
         validate(key, value)?;
         super::share::check_group_value(name, value)?;
         let value: i64 = value.trim().parse().unwrap_or_default();
-        for (bound, broker_name) in bounds(key, layers) {
-            let rule = match bound {
-                Bound::Least(least) if value < least => "greater than or equal to",
-                Bound::Most(most) if value > most => "less than or equal to",
+        for (bound, broker) in bounds(key, layers) {
+            let (rule, limit) = match bound {
+                Bound::Least(least) if value < least => ("greater than or equal to", least),
+                Bound::Most(most) if value > most => ("less than or equal to", most),
                 Bound::Least(_) | Bound::Most(_) => continue,
             };
             return Err(ConfigError::OutOfBounds {
                 name: name.clone(),
                 rule,
-                other: broker_name.to_owned(),
+                other: format!(
+                    "{}, which is {limit}. {}",
+                    broker.name,
+                    remedy(broker, value)
+                ),
             });
         }
     }
@@ -59,6 +63,21 @@ pub fn validate_group(
         }
     }
     Ok(())
+}
+
+/// How to move a bound of the broker to the value that a group wants.
+fn remedy(bound: &ConfigKey, wanted: i64) -> String {
+    let name = bound.name;
+    if let Validator::Range { min, max } = bound.validator
+        && !(min..=max).contains(&wanted)
+    {
+        let side = if wanted > max { "most" } else { "least" };
+        format!("That can be at {side} {}", wanted.clamp(min, max))
+    } else if bound.read_only() {
+        format!("To allow it, restart all nodes with {name}={wanted}")
+    } else {
+        format!("To allow it, run `chronik config set --broker-default {name}={wanted}`")
+    }
 }
 
 /// The number that counts for a group: its own, or that of all groups. One that was set before the broker had its bounds is
@@ -88,8 +107,8 @@ enum Bound {
     Most(i64),
 }
 
-/// The bounds of a group key, with the names of the broker keys that say them.
-fn bounds(key: &ConfigKey, layers: &Layers<'_>) -> Vec<(Bound, &'static str)> {
+/// The bounds of a group key, with the broker keys that say them.
+fn bounds(key: &ConfigKey, layers: &Layers<'_>) -> Vec<(Bound, &'static ConfigKey)> {
     let Some((_, least, most)) = BOUNDS.iter().find(|(name, ..)| *name == key.name) else {
         return Vec::new();
     };
@@ -98,7 +117,7 @@ fn bounds(key: &ConfigKey, layers: &Layers<'_>) -> Vec<(Bound, &'static str)> {
         let set = layers.get(name).map(|(value, _source)| value);
         let valid = set.filter(|value| validate(known, value).is_ok());
         let value = valid.or(known.default)?.trim().parse().ok()?;
-        Some((of(value), name))
+        Some((of(value), known))
     };
     let bounds = [bound(least, Bound::Least), bound(most, Bound::Most)];
     bounds.into_iter().flatten().collect()
@@ -179,10 +198,14 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> =
 const ISOLATION_LEVELS: &[&str] = &["read_committed", "read_uncommitted"];
 
 config_keys! { KEYS:
+    "chronik.share.delay.ms" Long ["-1"] at_least(-1), PerTopic Honoured
+        "A share group gets no record before its timestamp plus so many milliseconds; -1 ignores timestamps.";
+    "chronik.share.order" String ["none"] Validator::OneOf(&["none", "key"]), PerTopic Honoured
+        "With key, a share group gets the records of each key one at a time, in the order of their offsets.";
     "chronik.share.redelivery.backoff.max.ms" Int ["60000"] at_least(0), PerTopic Honoured
-        "Longest time in milliseconds that a released record waits for its next delivery.";
+        "Longest time in milliseconds that a record waits for its next delivery.";
     "chronik.share.redelivery.backoff.ms" Int ["0"] at_least(0), PerTopic Honoured
-        "Milliseconds that a released record waits for its second delivery to a share group. The time doubles with each attempt.";
+        "Milliseconds that a record waits for its second delivery to a share group, after a release or an expired lock. The time doubles with each attempt.";
     "consumer.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
         "Minimum milliseconds between two assignments of the group."
         <- "group.consumer.assignment.interval.ms" Same;
@@ -196,7 +219,7 @@ config_keys! { KEYS:
         "Milliseconds without a heartbeat after which a member of the group is removed."
         <- "group.consumer.session.timeout.ms" Same;
     "errors.deadletterqueue.copy.record.enable" Boolean ["false"] ANY, PerTopic Honoured
-        "Whether a dead letter has the key and the value of its record.";
+        "Whether a dead letter has the key, the value and the headers of its record.";
     "errors.deadletterqueue.topic.name" String [""] ANY, PerTopic Honoured
         "The topic that takes the records which a share group rejects or gives up; empty for none.";
     "share.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)
@@ -294,17 +317,19 @@ mod tests {
         check(
             &[("consumer.session.timeout.ms", "50001")],
             "consumer.session.timeout.ms must be less than or equal to \
-             group.consumer.max.session.timeout.ms",
+             group.consumer.max.session.timeout.ms, which is 50000. To allow it, run \
+             `chronik config set --broker-default group.consumer.max.session.timeout.ms=50001`",
         );
         check(
-            &[("consumer.heartbeat.interval.ms", "4999")],
-            "consumer.heartbeat.interval.ms must be greater than or equal to \
-             group.consumer.min.heartbeat.interval.ms",
+            &[("share.heartbeat.interval.ms", "4999")],
+            "share.heartbeat.interval.ms must be greater than or equal to \
+             group.share.min.heartbeat.interval.ms, which is 5000. To allow it, restart all \
+             nodes with group.share.min.heartbeat.interval.ms=4999",
         );
         check(
-            &[("consumer.assignment.interval.ms", "15001")],
-            "consumer.assignment.interval.ms must be less than or equal to \
-             group.consumer.max.assignment.interval.ms",
+            &[("share.delivery.count.limit", "26")],
+            "share.delivery.count.limit must be less than or equal to \
+             group.share.max.delivery.count.limit, which is 10. That can be at most 25",
         );
         check(
             &[("session.timeout.ms", "50000")],

@@ -134,7 +134,7 @@ pub fn check_live_values(layers: &Layers<'_>, changed: &[&str]) -> Result<(), Co
     Ok(())
 }
 
-const ONE_FOR_A_CLUSTER: [&str; 12] = [
+const ONE_FOR_A_CLUSTER: [&str; 15] = [
     "auto.leader.rebalance.enable",
     "broker.heartbeat.interval.ms",
     "broker.session.timeout.ms",
@@ -143,6 +143,9 @@ const ONE_FOR_A_CLUSTER: [&str; 12] = [
     "chronik.slow.node.detection.enable",
     "default.replication.factor",
     "delete.topic.enable",
+    "group.share.max.delivery.count.limit",
+    "group.share.max.partition.max.record.locks",
+    "group.share.max.record.lock.duration.ms",
     "leader.imbalance.check.interval.seconds",
     "num.partitions",
     "socket.request.max.bytes",

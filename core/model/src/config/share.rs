@@ -40,14 +40,18 @@ pub struct ShareSettings {
 /// The effective settings of one share group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareConfig {
-    /// Wait of a released record after its first attempt; 0 for none.
+    /// Wait of a record after its first attempt has failed; 0 for none.
     pub backoff_ms: i64,
-    /// Longest wait of a released record.
+    /// Longest wait of such a record.
     pub backoff_max_ms: i64,
     /// Where rejected and exhausted records go.
     pub dead_letters: Option<DeadLetters>,
+    /// A record is not delivered before its timestamp plus this time. `None` if timestamps do not matter.
+    pub delay_ms: Option<i64>,
     /// Attempts after which a record is given up.
     pub delivery_count_limit: i16,
+    /// The records of one key are delivered one at a time, in the order of their offsets.
+    pub is_ordered_by_key: bool,
     /// Time that a member may hold a record.
     pub lock_duration_ms: i32,
     /// Unfinished records of one partition that may be in flight.
@@ -67,7 +71,7 @@ pub struct ShareConfig {
 pub struct DeadLetters {
     /// Their topic. It may be missing, or not allowed to take them.
     pub topic: TopicName,
-    /// They have the key and the value of their records.
+    /// They have the key, the value and the headers of their records.
     pub copies_record: bool,
 }
 
@@ -108,8 +112,10 @@ impl ShareConfig {
                 topic,
                 copies_record: is_on("errors.deadletterqueue.copy.record.enable"),
             }),
+            delay_ms: Some(long("chronik.share.delay.ms")).filter(|it| *it >= 0),
             delivery_count_limit: i16::try_from(long("share.delivery.count.limit"))
                 .unwrap_or(i16::MAX),
+            is_ordered_by_key: text("chronik.share.order") == "key",
             lock_duration_ms: int("share.record.lock.duration.ms"),
             max_record_locks: int("share.partition.max.record.locks"),
             offset_reset: ShareOffsetReset::parse(&text(OFFSET_RESET))

@@ -36,7 +36,7 @@ pub enum ConfigError {
         name: String,
         /// How it has to compare.
         rule: &'static str,
-        /// The other key.
+        /// The other key. One of the broker comes with its value, and how to change that.
         other: String,
     },
     /// No broker key has this name.

@@ -54,7 +54,9 @@ impl Form<'_> {
             Self::Key("chronik.retention.hold.offsets" | "chronik.retention.hold.timestamp") => THREE,
             Self::Key("chronik.table.flush.timestamp" | "chronik.table.id") => THREE,
             Self::Key("chronik.table.partition.spec") => THREE,
-            Self::Request(10_021, 0) => THREE,
+            Self::Request(10_015 | 10_016 | 10_021, 0) => THREE,
+            Self::Key("chronik.share.delay.ms" | "chronik.share.order") => THREE,
+            Self::Tag(85 | 91, 10_001) => THREE,
 
             // Level 2, which is released.
             Self::Field("trim") => TWO,

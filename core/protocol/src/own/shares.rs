@@ -1,15 +1,23 @@
 //! Shares (API 10013): the unfinished records of a share group, as the leaders of its partitions know them.
 //!
-//! It needs Describe on the group and on each topic. [`Field`] encodes and decodes requests and answers.
+//! It needs Describe on the group and on each topic. ShareDetails (10015) has the same request, and also tells of delay and
+//! order. CancelRecords (10016) needs Read on both. [`Field`] encodes and decodes requests and answers.
 
 pub use chronik_model::codec::field::Field;
 use chronik_model::codec::own;
-use chronik_model::{ErrorCode, NodeId, Offset, TopicPartition, fields};
+use chronik_model::{ErrorCode, NodeId, Offset, ShareSummary, TopicPartition, fields};
+
+/// Of a partition in the answer to DescribeShareGroupOffsets: a [`SummaryTag`], if the group has a delay, or waiting or lost
+/// records there.
+pub const SUMMARY_TAG: u32 = 10_000;
+
+/// The stored figures, and the group's delay in ms.
+pub type SummaryTag = (ShareSummary, Option<i64>);
 
 /// The question to one leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SharesRequest {
-    /// Who is asked. A forwarding listener passes the request on to that node.
+    /// Who is asked. A forwarding listener passes Shares on to that node, and ShareDetails to each leader.
     pub node: NodeId,
     /// The group.
     pub group: String,
@@ -22,10 +30,13 @@ pub struct SharesRequest {
 /// The answer, in the order of the request's partitions.
 pub type SharesResponse = Result<Vec<Result<SharedPartition, ErrorCode>>, ErrorCode>;
 
+/// The answer to ShareDetails.
+pub type DetailsResponse = Result<Vec<Result<(SharedPartition, Details), ErrorCode>>, ErrorCode>;
+
 /// One partition of the group. While no member reads it, its leader may have no state, and then counts nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SharedPartition {
-    /// About when the first unfinished record was written, in ms since 1970.
+    /// About when the first unfinished record was written, plus the group's delay, in ms since 1970.
     pub start_timestamp_ms: Option<i64>,
     /// Records that members hold.
     pub held: u64,
@@ -37,7 +48,7 @@ pub struct SharedPartition {
     pub dead_letters: u64,
     /// Why they can not be written.
     pub trouble: Option<String>,
-    /// Unfinished records that were delivered before, by offset.
+    /// Unfinished records that the leader has in memory, by offset, without those that wait for their key.
     pub ranges: Vec<RecordRange>,
 }
 
@@ -75,7 +86,53 @@ pub enum RangeState {
     Archiving,
 }
 
+/// Which records wait for their time or for their key, while the leader has the state. Each list has at most `max_ranges` entries.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Details {
+    /// Whether records of aborted transactions are left out.
+    pub is_read_committed: bool,
+    /// Records that wait for another record of their key.
+    pub blocked: u64,
+    /// Of the keys with the most such records: the first unfinished offset, and how many are behind it.
+    pub blocking_keys: Vec<(Offset, u64)>,
+    /// Where the next 100 records become due.
+    pub next_blocks: Vec<WaitingBlock>,
+    /// The first offset and the end of spans whose records do not wait, because they are cancelled.
+    pub cancelled: Vec<(Offset, Offset)>,
+}
+
+/// Offsets among which the records behind a cursor wait for their time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WaitingBlock {
+    /// The first offset.
+    pub start: Offset,
+    /// The offset behind the last.
+    pub end: Offset,
+    /// Records up to this timestamp were due, in ms since 1970.
+    pub cursor_ms: i64,
+    /// No waiting record has an earlier timestamp, in ms since 1970.
+    pub earliest_ms: i64,
+}
+
+/// Finishes records without delivering them. The answer is an [`ErrorCode`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CancelRequest {
+    /// The group.
+    pub group: String,
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// The first offset.
+    pub start: Offset,
+    /// The offset behind the last.
+    pub end: Offset,
+}
+
 fields! { own:
+    struct Details { is_read_committed, blocked, blocking_keys, next_blocks, cancelled }
+    struct WaitingBlock { start, end, cursor_ms, earliest_ms }
+    struct CancelRequest { group, topic, partition, start, end }
     struct SharesRequest { node, group, partitions, max_ranges }
     struct SharedPartition { start_timestamp_ms, held, delayed, expired, dead_letters, trouble, ranges }
     struct RecordRange { first, last, attempts, state }

@@ -3,6 +3,8 @@
 //! So a fetch that needs the disk is parked, and begins anew when the records are in memory. One that has records of another
 //! partition does not wait.
 
+use std::sync::Arc;
+
 use chronik_memory::ShardMemory;
 use chronik_messages::{Acquire, AcquiredPart, ReplyPiece, ShareReply};
 use chronik_model::{ErrorCode, Now, Offset, TopicPartition};
@@ -12,6 +14,7 @@ use chronik_share::window::Parcel;
 
 use super::{Bounds, Shares, key_of};
 use crate::features::ShareContext;
+use crate::replicas::Replicas;
 
 /// Most reads of the log for one request. A long run of aborted batches takes several requests.
 const MAX_READS: u32 = 16;
@@ -101,13 +104,8 @@ impl Shares {
             // Its offsets may have been reset while it had no members.
             self.unload(cx.state_calls, &key, ErrorCode::NotLeaderOrFollower, cx.out);
         }
-        let hosted = self.visit(
-            cx.now.mono,
-            cx.state_calls,
-            &key,
-            &round.asking.request.who.member,
-            &bounds,
-        );
+        let hosted = self.visit(cx.now.mono, cx.state_calls, &key, &bounds);
+        (hosted.members).insert(Arc::clone(&round.asking.request.who.member), cx.now.mono);
         hosted.error().map_or(Ok(()), Err)?;
         if hosted.open().is_none() {
             if hosted.is_worth_waiting(cx.now.mono) {
@@ -115,6 +113,15 @@ impl Shares {
             }
             return Ok(());
         }
+        // A request that was parked for a read finds its batches as they are.
+        let hosted = match hosted.is_scanned() && round.asking.reads == 0 {
+            true => {
+                self.touch(&key);
+                self.scan(&key, cx);
+                self.hosted.get_mut(&key).expect("a scan drops nothing")
+            }
+            false => hosted,
+        };
         let machine = hosted.machine_mut().expect("it is open");
         let has_expired = machine.start() < bounds.log_start;
         machine.follow_log_start(bounds.log_start);
@@ -153,12 +160,9 @@ impl Shares {
             round.asking.reads += 1;
             self.read_window(&key, from, round.records, cx);
         }
+        let number = self.hosted.get(&key).expect("it is open").number;
+        self.limit_windows(number, cx.replicas);
         let hosted = self.hosted.get_mut(&key).expect("it is open");
-        let store = &cx.replicas.store;
-        match store.memory().may_cache_reads() {
-            true => self.windows.shrink(hosted.number, store.tail_bytes()),
-            false => self.windows.clear(),
-        }
         if loan.taken().is_empty() {
             return hosted.error().map_or(Ok(()), Err);
         }
@@ -178,6 +182,14 @@ impl Shares {
         Ok(())
     }
 
+    /// Keeps the windows within their memory. The share-partition with this number has just used one.
+    pub(super) fn limit_windows(&mut self, number: u64, replicas: &Replicas) {
+        match replicas.store.memory().may_cache_reads() {
+            true => self.windows.shrink(number, replicas.store.tail_bytes()),
+            false => self.windows.clear(),
+        }
+    }
+
     /// Drops the batches that are kept for later fetches, if others wait for their memory.
     pub(crate) fn look_at_memory(&mut self, memory: &ShardMemory) {
         if !self.windows.is_empty() && !memory.may_cache_reads() {
@@ -185,7 +197,7 @@ impl Shares {
         }
     }
 
-    /// Adds to a loan what its share-partition has in its window. Returns the offset that has to be read next, if one has.
+    /// Adds to a loan what its share-partition has in its windows. Returns the offset that has to be read next, if one has.
     fn pack(
         &mut self,
         now: Now,
@@ -195,15 +207,15 @@ impl Shares {
     ) -> Option<Offset> {
         let hosted = self.hosted.get_mut(key)?;
         let (number, machine) = (hosted.number, hosted.machine_mut()?);
-        let end = bounds.end_for(machine);
-        if let Some(window) = self
-            .windows
-            .of(now.mono, number, machine.config().read_committed)
-        {
-            window.pack(machine, loan, end, parcel);
+        let (end, is_committed) = (bounds.end_for(machine), machine.config().read_committed);
+        loop {
+            let next = machine.next_wanted(loan);
+            let next = next.filter(|it| *it < end && !parcel.is_full)?;
+            match self.windows.of(now.mono, number, is_committed, next) {
+                Some(window) => window.pack(machine, loan, end, parcel),
+                None => return Some(next),
+            }
         }
-        let next = machine.next_wanted(loan);
-        next.filter(|it| *it < end && !parcel.is_full)
     }
 }
 

@@ -25,6 +25,26 @@ impl Bounds {
 }
 
 impl Replicas {
+    /// The end of the closed local segment that has this offset, if none of its records is later than `latest_ms`.
+    pub(super) fn end_of_older_segment(
+        &self,
+        partition: TopicPartition,
+        offset: Offset,
+        latest_ms: i64,
+    ) -> Option<Offset> {
+        let slot = self
+            .led_slot(partition)
+            .filter(|_| !self.is_attached(partition))?;
+        let log = self.held_log(slot);
+        let next = log.segments.partition_point(|it| it.base_offset <= offset);
+        let (segment, next) = (
+            log.segments.get(next.checked_sub(1)?)?,
+            log.segments.get(next)?,
+        );
+        let is_older = (0..=latest_ms).contains(&segment.max_timestamp_ms);
+        (is_older && offset >= log.local_start).then_some(next.base_offset)
+    }
+
     /// Fails with the code for a member, unless this node serves the partition.
     pub(super) fn share_bounds(&self, partition: TopicPartition) -> Result<Bounds, ErrorCode> {
         let slot = self.led_slot(partition);

@@ -28,6 +28,7 @@ use chronik_share::partition::Span;
 use chronik_share::state::ShareKey;
 use chronik_share::window::batches_of;
 
+use super::questions::Purpose;
 use super::{Hosted, Loaded, OWN_FRONTEND, Shares};
 use crate::ShardOutputs;
 use crate::calls::{Call, CallAnswer, Flight, Leader};
@@ -168,7 +169,7 @@ impl Shares {
                 Ok(it) if first.span.start < it.log_start => machine.follow_log_start(it.log_start),
                 Ok(_) => {
                     let read = (first.span.start, false);
-                    let ticket = self.ask_for_letters(key, read);
+                    let ticket = self.ticket_for(key, read, Purpose::Letters);
                     let loaded = self.mailing(key).expect("it has asked");
                     loaded.mail.stage = Stage::Reading(ticket.request);
                     self.read_own(ticket, key.partition, read, READ_BYTES, cx);

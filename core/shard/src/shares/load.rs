@@ -21,7 +21,7 @@ use chronik_storage::LogSlot;
 
 use super::line::Line;
 use super::questions::REST_MS;
-use super::{Bounds, Hosted, Loaded, Mail, Phase, Rest, Shares};
+use super::{Bounds, Hosted, IDLE_MS, Loaded, Mail, Phase, Rest, Scans, Shares};
 use crate::features::ShareContext;
 use crate::following::epoch_end;
 use crate::operations::{EARLIEST, LATEST};
@@ -40,13 +40,12 @@ const PATIENCE_MS: i64 = 500;
 const CHECK_MS: i64 = 5_000;
 
 impl Shares {
-    /// A member asks for a share-partition. If that is not in memory, its load begins.
+    /// A member or an operator asks for a share-partition. If that is not in memory, its load begins.
     pub(super) fn visit(
         &mut self,
         now: Mono,
         state_calls: &mut StateCalls,
         key: &ShareKey,
-        member: &Arc<str>,
         bounds: &Bounds,
     ) -> &mut Hosted {
         let hosted = self.hosted.entry(key.clone()).or_insert_with(|| {
@@ -68,14 +67,23 @@ impl Shares {
                 patient_until: now.plus_ms(PATIENCE_MS),
                 parked: Vec::new(),
                 line: Line::default(),
+                cancels: Vec::new(),
                 question: None,
                 rest: None,
                 armed: None,
                 is_touched: true,
             }
         });
+        // Its offsets may have been reset while it had no members, and a new load would have to read all waiting records again.
+        if hosted.has_waiting()
+            && (hosted.members.is_empty() || hosted.used_at.plus_ms(IDLE_MS) <= now)
+        {
+            let loaded = hosted.loaded_mut().expect("it has records");
+            loaded.opens_with = loaded.machine.ask_for_write();
+            hosted.patient_until = now.plus_ms(PATIENCE_MS);
+            hosted.touch(key, &mut self.touched);
+        }
         hosted.used_at = now;
-        hosted.members.insert(Arc::clone(member), now);
         hosted.check_state_epoch(now, state_calls, key);
         hosted
     }
@@ -123,7 +131,8 @@ impl Shares {
             return self.seek_start(key, cx);
         };
         let config = cx.replicas.view().share_config(&key.group).into_owned();
-        let mut machine = SharePartition::load(config, start, &stored.ranges);
+        let mut machine =
+            SharePartition::load(cx.now, config, start, &stored.ranges, &stored.supplement);
         let slot = cx.replicas.led_slot(key.partition);
         let slot = slot.expect("a share-partition goes with its leader");
         let replica = &cx.replicas.led(slot).replica;
@@ -140,8 +149,10 @@ impl Shares {
         if stored.written_epoch == LeaderEpoch::NONE && !mutant!(ResetStaysWithoutEpoch) {
             machine.store_epoch(cx.replicas.held_log(slot).log_end);
         }
-        // A back-off that began at this leader ends when the state is dropped. Else members that stay briefly got nothing.
-        if (LeaderEpoch(0)..leader_epoch).contains(&stored.written_epoch) {
+        // Where no end is stored, a back-off that began at this leader ends when the state is dropped. Else members that stay
+        // briefly got nothing.
+        let is_from_another = (LeaderEpoch(0)..leader_epoch).contains(&stored.written_epoch);
+        if is_from_another && !cx.replicas.view().has_share_supplements() {
             machine.back_off(cx.now.mono);
         }
         self.enter(key, loaded(cx.now.mono, machine, state_epoch, 0));
@@ -257,5 +268,7 @@ fn loaded(now: Mono, machine: SharePartition, state_epoch: StateEpoch, opens_wit
         check_at: now.plus_ms(CHECK_MS),
         acks: VecDeque::new(),
         mail: Mail::default(),
+        scans: Scans::default(),
+        told_given_up: (0, now),
     }))
 }

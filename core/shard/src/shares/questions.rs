@@ -7,6 +7,7 @@ use chronik_messages::{
     Ticket,
 };
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Offset, TopicPartition};
+use chronik_share::partition::ScanKind;
 use chronik_share::state::ShareKey;
 use chronik_share::window::{KEEP_MS, Window};
 
@@ -19,9 +20,9 @@ pub(crate) const OWN_FRONTEND: FrontendId = FrontendId(0x3fff);
 /// A read asks for so many bytes for each record that is wanted, within these bounds.
 const READ_BYTES_PER_RECORD: usize = 2 << 10;
 const LEAST_READ_BYTES: usize = 64 << 10;
-const MOST_READ_BYTES: usize = 1 << 20;
+pub(super) const MOST_READ_BYTES: usize = 1 << 20;
 /// The pause before a read is tried again that has found no memory, or whose records the remote machine loads.
-const LOADING_REST_MS: i64 = 20;
+pub(super) const LOADING_REST_MS: i64 = 20;
 /// The pause after a question that has failed or found nothing.
 pub(super) const REST_MS: i64 = 100;
 
@@ -31,20 +32,23 @@ pub(super) struct Question {
     key: ShareKey,
     /// Of a read: its first offset, and whether it is `read_committed`.
     read: (Offset, bool),
-    /// It reads for dead letters, beside the question for members.
-    is_for_letters: bool,
+    purpose: Purpose,
     /// Keeps memory free for a read that waits for the disk.
     room: Option<Lease>,
+}
+
+/// A share-partition has one question at a time for each.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    Members,
+    Letters,
+    Scan(ScanKind),
 }
 
 impl Shares {
     /// The ticket for the next question of a share-partition. To the remote machine, each of them is one connection.
     pub(super) fn ask(&mut self, key: &ShareKey, read: (Offset, bool)) -> Ticket {
-        self.ticket_for(key, read, false)
-    }
-
-    pub(super) fn ask_for_letters(&mut self, key: &ShareKey, read: (Offset, bool)) -> Ticket {
-        self.ticket_for(key, read, true)
+        self.ticket_for(key, read, Purpose::Members)
     }
 
     /// Reads for about so many records. Afterwards the share-partition has a window with `from`, a question, or a rest.
@@ -111,7 +115,7 @@ impl Shares {
     }
 
     /// Whether the records are on disk only, and the reads that are under way have all the memory that they may.
-    fn must_wait_to_read(
+    pub(super) fn must_wait_to_read(
         &self,
         partition: TopicPartition,
         from: Offset,
@@ -134,12 +138,22 @@ impl Shares {
             let number = reply.ticket().request;
             let question = self.questions.remove(&number);
             let question = question.expect("a question is answered once");
-            if question.is_for_letters {
+            if question.purpose != Purpose::Members {
                 let ShardReply::Fetched { mut parts, .. } = reply else {
-                    panic!("dead letters only read");
+                    panic!("dead letters and scans only read");
                 };
-                let found = parts.pop().expect("it asked for one partition");
-                self.letters_read(&question.key, number, question.read.0, found, cx);
+                let (key, found) = (
+                    &question.key,
+                    parts.pop().expect("it asked for one partition"),
+                );
+                match question.purpose {
+                    Purpose::Scan(kind) => {
+                        self.scan_read(key, (kind, number), question.read, found, cx)
+                    }
+                    Purpose::Letters | Purpose::Members => {
+                        self.letters_read(key, number, question.read.0, found, cx)
+                    }
+                }
                 continue;
             }
             let hosted = self.touch(&question.key);
@@ -156,15 +170,24 @@ impl Shares {
         }
     }
 
-    fn ticket_for(&mut self, key: &ShareKey, read: (Offset, bool), is_for_letters: bool) -> Ticket {
+    pub(super) fn ticket_for(
+        &mut self,
+        key: &ShareKey,
+        read: (Offset, bool),
+        purpose: Purpose,
+    ) -> Ticket {
         let request = self.next_number();
         let hosted = self.touch(key).expect("only a hosted one asks");
-        if !is_for_letters {
+        if purpose == Purpose::Members {
             hosted.question = Some(request);
         }
         let connection = ConnectionId {
             index: u32::try_from(hosted.number % (1 << 24)).expect("24 bits fit"),
-            generation: is_for_letters.into(),
+            generation: match purpose {
+                Purpose::Members => 0,
+                Purpose::Letters => 1,
+                Purpose::Scan(kind) => 2 + kind as u32,
+            },
         };
         let key = key.clone();
         self.questions.insert(
@@ -172,7 +195,7 @@ impl Shares {
             Question {
                 key,
                 read,
-                is_for_letters,
+                purpose,
                 room: None,
             },
         );
@@ -187,28 +210,40 @@ impl Shares {
     /// Makes a window of what a read has found, or lets the share-partition rest.
     fn take_read(&mut self, now: Mono, question: &Question, found: FetchedPart) {
         let hosted = self.hosted.get_mut(&question.key).expect("it has asked");
-        let (is_loading, error) = (found.bucket == InBucket::Loading, found.error);
-        let (from, is_committed) = question.read;
-        let pieces = found.records.into_iter().map(|piece| match piece {
-            ReplyPiece::Memory(bytes) => bytes,
-            ReplyPiece::File(_) => panic!("the shard's own reads ask for no range of a file"),
-        });
-        let aborted = (found.aborted.iter()).map(|it| (it.producer_id, it.first_offset));
-        let owner = (hosted.number, is_committed);
-        if let Some(window) = Window::new(now, owner, from, pieces.collect(), aborted) {
-            self.windows.insert(window);
-            return self.sweep_by(now.plus_ms(KEEP_MS));
+        let window = match window_of(now, hosted.number, question.read, found) {
+            Ok(window) => window,
+            Err(rest) => return hosted.rest = Some(rest),
+        };
+        match hosted.is_scanned() {
+            true => self.windows.add(window),
+            false => self.windows.replace(window),
         }
-        // Members know only these codes. The others are about offsets, which the next attempt sees by itself.
-        let is_told = matches!(
-            error,
-            ErrorCode::NotLeaderOrFollower
-                | ErrorCode::KafkaStorageError
-                | ErrorCode::CorruptMessage
-        );
-        hosted.rest = Some(Rest {
-            until: now.plus_ms(if is_loading { LOADING_REST_MS } else { REST_MS }),
-            error: if is_told { error } else { ErrorCode::None },
-        });
+        self.sweep_by(now.plus_ms(KEEP_MS));
     }
+}
+
+/// What a read has found for the share-partition with the number `owner`, or the pause before it is tried again.
+pub(super) fn window_of(
+    now: Mono,
+    owner: u64,
+    read: (Offset, bool),
+    found: FetchedPart,
+) -> Result<Window, Rest> {
+    let (is_loading, error) = (found.bucket == InBucket::Loading, found.error);
+    let (from, is_committed) = read;
+    let pieces = found.records.into_iter().map(|piece| match piece {
+        ReplyPiece::Memory(bytes) => bytes,
+        ReplyPiece::File(_) => panic!("the shard's own reads ask for no range of a file"),
+    });
+    let aborted = (found.aborted.iter()).map(|it| (it.producer_id, it.first_offset));
+    let window = Window::new(now, (owner, is_committed), from, pieces.collect(), aborted);
+    // Members know only these codes. The others are about offsets, which the next attempt sees by itself.
+    let is_told = matches!(
+        error,
+        ErrorCode::NotLeaderOrFollower | ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage
+    );
+    window.ok_or_else(|| Rest {
+        until: now.plus_ms(if is_loading { LOADING_REST_MS } else { REST_MS }),
+        error: if is_told { error } else { ErrorCode::None },
+    })
 }

@@ -2,6 +2,7 @@
 
 mod bench;
 mod dead_letters;
+mod jobs;
 mod reading;
 mod replaced;
 
@@ -39,6 +40,7 @@ impl Bench {
             start_offset: Offset(start),
             ranges: Vec::new(),
             whole: false,
+            supplement: Default::default(),
         }));
     }
 
@@ -319,9 +321,10 @@ killed_by!(
 );
 
 #[test]
-fn a_back_off_holds_through_silence_and_begins_anew_at_the_next_leader() {
+fn a_back_off_holds_through_silence_and_keeps_its_end_at_the_next_leader() {
     let mut bench = Bench::new();
     bench.configure("chronik.share.redelivery.backoff.ms", "15000");
+    bench.configure("chronik.share.redelivery.backoff.max.ms", "15000");
     bench.produce(1);
     bench.take("a", 1);
     bench.ack("a", (0, 0), RELEASE);
@@ -329,9 +332,9 @@ fn a_back_off_holds_through_silence_and_begins_anew_at_the_next_leader() {
     assert_eq!(bench.take("a", 1), []);
     bench.lead_anew();
     let waiting = bench.wait("a", None);
-    bench.pass(14_999);
+    bench.pass(999);
     assert_eq!(bench.woken(), []);
-    bench.pass(1);
+    bench.pass(5);
     assert_eq!(bench.woken(), [waiting]);
     assert_eq!(bench.take("a", 1), [(0, 0, 2)]);
 }

@@ -135,7 +135,11 @@ impl Shares {
             let led = cx
                 .replicas
                 .led(slot.expect("a share-partition goes with its leader"));
-            let write = (loaded.machine).write(loaded.state_epoch, led.replica.leader_epoch());
+            let mut write =
+                (loaded.machine).write(cx.now, loaded.state_epoch, led.replica.leader_epoch());
+            if !cx.replicas.view().has_share_supplements() {
+                write.keep_to_kafkas_fields();
+            }
             loaded.sent = loaded.machine.last_change();
             cx.state_calls
                 .call(StateCaller::Leader, key, StateOp::Write(write), loaded.sent);

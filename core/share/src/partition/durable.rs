@@ -1,52 +1,56 @@
-//! What the state coordinator keeps of a share-partition. Locks and back-offs are not among it.
+//! What the state coordinator keeps of a share-partition. Locks and keys are not among it.
+
+use std::cmp::Reverse;
 
 use chronik_model::config::ShareConfig;
-use chronik_model::{LeaderEpoch, Mono, Offset, mutant};
+use chronik_model::{LeaderEpoch, Mono, Now, Offset, mutant};
 
 use super::ranges::{Range, State};
-use super::{DeadCause, MAX_SPAN, SharePartition, released};
-use crate::state::{DeliveryState, StateEpoch, StateWrite, StoredRange};
+use super::schedule::Schedule;
+use super::verdict::longest_backoff_ms;
+use super::{DeadCause, RangeState, SharePartition};
+use crate::state::{DeliveryState, Losses, StateEpoch, StateWrite, StoredRange, Supplement};
 
 impl SharePartition {
     /// A share-partition as it was stored. Offsets between the ranges are available.
     #[must_use]
-    pub fn load(config: ShareConfig, start: Offset, stored: &[StoredRange]) -> Self {
-        let mut loaded = Self::at(config, start);
-        let limit = loaded.config.delivery_count_limit;
+    pub fn load(
+        now: Now,
+        config: ShareConfig,
+        start: Offset,
+        stored: &[StoredRange],
+        supplement: &Supplement,
+    ) -> Self {
+        let mut loaded = Self::at(config.clone(), start);
         for stored in stored {
-            let span = stored.first..stored.end.min(start + MAX_SPAN);
-            if span.is_empty() {
-                continue;
-            }
-            let attempts = stored.delivery_count.max(0);
-            let peers = u32::try_from(span.end.since(span.start)).unwrap_or(u32::MAX);
-            let like = match stored.state {
-                DeliveryState::Available if attempts == 0 => (State::Available, 0, 0),
-                DeliveryState::Available => (State::Available, attempts, peers),
-                DeliveryState::Archiving if attempts >= limit => {
-                    (State::Archiving(DeadCause::Exhausted), attempts, 0)
-                }
-                DeliveryState::Archiving => (State::Archiving(DeadCause::Rejected), attempts, 0),
-                DeliveryState::Acknowledged | DeliveryState::Archived => (State::Finished, 0, 0),
-            };
-            loaded.ranges.extend_to(span.end);
-            loaded.ranges.change(span, |range| {
-                (range.state, range.attempts, range.peers) = like.clone();
-            });
+            loaded.load_range(now, stored);
         }
-        loaded.ranges.trim();
-        loaded.forgo_dead_letters();
-        loaded.invariants();
+        (loaded.schedule, loaded.losses) = (Schedule::load(supplement, start), supplement.losses);
+        // New records extend the last stretch. Only a restore can bring ranges behind it.
+        if let Some(waiting) = loaded.schedule.span() {
+            loaded.ranges.extend_to(waiting.end);
+            loaded.ranges.cut(waiting.end);
+        }
+        loaded.configure(config);
         loaded
     }
 
-    /// Forgets everything from `end` on, where other records have taken the place of those that the state is about.
+    /// Forgets everything from `end` on, where other records have taken the place of those that the state is about. Only for
+    /// a share-partition that was just loaded.
     pub fn cut(&mut self, end: Offset) {
-        if end < self.ranges.end() {
+        let mut supplement = self.schedule.stored();
+        if end < self.ranges.end() || supplement.cancelled.iter().any(|it| end < it.span.end) {
             self.ranges.cut(end);
+            supplement.cut(end);
+            self.schedule = Schedule::load(&supplement, self.ranges.start());
             self.whole_until = self.next_change();
         }
-        self.invariants();
+        self.settle();
+    }
+
+    /// Asks for a write, which is refused if the offsets were reset since the load. Returns its change.
+    pub const fn ask_for_write(&mut self) -> u64 {
+        self.next_change()
     }
 
     /// Asks for a write, which stores the leader epoch, if the state is about records of a log that ends at `log_end`.
@@ -57,20 +61,17 @@ impl SharePartition {
         }
     }
 
-    /// Begins the back-off of all loaded records that were delivered before.
+    /// Begins the back-off of all loaded records that were delivered before. It is for feature versions that store no end of it.
     pub fn back_off(&mut self, now: Mono) {
-        let config = &self.config;
-        self.ranges.change_all(|range| {
-            if range.state == State::Available && range.attempts > 0 {
-                range.state = released(config, now, range.attempts);
-            }
-        });
-        self.rearm();
-        if self.due.is_some() {
+        let available = self.ranges.of(RangeState::Available, Offset::ZERO);
+        for span in Vec::from_iter(available.map(|it| it.span.clone())) {
+            self.begin_backoff(now, span);
+        }
+        if self.has_delayed() {
             // The write stores the leader epoch, by which the next load knows that the back-off has run.
             self.next_change();
         }
-        self.invariants();
+        self.settle();
     }
 
     /// The number of the last change that has to be stored. It only rises.
@@ -87,19 +88,33 @@ impl SharePartition {
 
     /// All changes that are not confirmed. It holds those up to [`Self::last_change`].
     #[must_use]
-    pub fn write(&self, state_epoch: StateEpoch, leader_epoch: LeaderEpoch) -> StateWrite {
+    pub fn write(
+        &self,
+        now: Now,
+        state_epoch: StateEpoch,
+        leader_epoch: LeaderEpoch,
+    ) -> StateWrite {
         let whole = self.whole_until > self.confirmed;
         let since = match mutant!(WriteHasLastChangeOnly) {
             true => self.changes.saturating_sub(1),
             false => self.confirmed,
         };
-        let changed = self.ranges.iter().filter(|it| whole || it.changed > since);
+        let changed = match whole {
+            true => self.ranges.iter().collect(),
+            false => self.ranges.changed_since(since),
+        };
+        // Such a range says what no range would say, unless it is laid over a record that was waiting.
+        let is_plain =
+            |it: &StoredRange| (it.state, it.delivery_count) == (DeliveryState::Available, 0);
+        let needs_plain = !whole && !mutant!(AdmissionNotStored);
+        let ranges = changed.into_iter().map(|it| stored(now, it));
         StateWrite {
             state_epoch,
             leader_epoch,
             start_offset: self.ranges.start(),
-            ranges: changed.filter_map(stored).collect(),
+            ranges: ranges.filter(|it| needs_plain || !is_plain(it)).collect(),
             whole,
+            supplement: self.supplement(),
         }
     }
 
@@ -107,22 +122,81 @@ impl SharePartition {
     pub fn confirm(&mut self, change: u64) {
         assert!(change <= self.changes, "only a write is confirmed");
         self.confirmed = self.confirmed.max(change);
+        self.ranges.confirm(change);
+        if let Some(order) = &mut self.order {
+            order.confirm(change, &mut self.ranges);
+        }
+    }
+
+    pub(super) fn supplement(&self) -> Supplement {
+        let mut supplement = self.schedule.stored();
+        if mutant!(CancelNotStored) {
+            supplement.cancelled.clear();
+        }
+        supplement.losses = Losses {
+            given_up: self.losses.given_up.saturating_add(self.counters.discarded),
+            expired: self.losses.expired.saturating_add(self.counters.expired),
+            ..self.losses
+        };
+        supplement
+    }
+
+    fn load_range(&mut self, now: Now, stored: &StoredRange) {
+        let (span, attempts) = (stored.first..stored.end, stored.delivery_count.max(0));
+        let peers = u32::try_from(span.end.since(span.start)).unwrap_or(u32::MAX);
+        // The clock of the last leader may have been far ahead. Then the nearer end is stored, or each load would wait anew.
+        let left_ms =
+            (stored.backoff_until_ms).map_or(0, |until_ms| until_ms.saturating_sub(now.wall_ms));
+        let longest_ms = longest_backoff_ms(&self.config, attempts);
+        let changed = if left_ms > longest_ms {
+            self.next_change()
+        } else {
+            0
+        };
+        let left_ms = left_ms.min(longest_ms);
+        let like = match stored.state {
+            DeliveryState::Available if attempts == 0 => (State::Available, 0, 0),
+            DeliveryState::Available if left_ms > 0 => {
+                let until = now.mono.plus_ms(left_ms);
+                self.backoffs.push(Reverse((until, span.start, span.end)));
+                (State::Delayed { until }, attempts, peers)
+            }
+            DeliveryState::Available => (State::Available, attempts, peers),
+            DeliveryState::Archiving if attempts >= self.config.delivery_count_limit => {
+                (State::Archiving(DeadCause::Exhausted), attempts, 0)
+            }
+            DeliveryState::Archiving => (State::Archiving(DeadCause::Rejected), attempts, 0),
+            DeliveryState::Acknowledged | DeliveryState::Archived => (State::Finished, 0, 0),
+        };
+        self.ranges.extend_to(span.end);
+        self.ranges.change(span, |range| {
+            (range.state, range.attempts, range.peers) = like.clone();
+            range.changed = changed;
+        });
     }
 }
 
-/// A running attempt does not count yet. `None` for offsets of which nothing has to be known.
-fn stored(range: &Range) -> Option<StoredRange> {
+/// A running attempt does not count yet.
+fn stored(now: Now, range: &Range) -> StoredRange {
+    let mut backoff_until_ms = None;
     let (state, delivery_count) = match range.state {
-        State::Available | State::Delayed { .. } => (DeliveryState::Available, range.attempts),
+        State::Available | State::Blocked => (DeliveryState::Available, range.attempts),
+        State::Delayed { until } => {
+            // Both clocks are rounded, and a back-off must not end early.
+            let left_ms = i64::try_from(until.since(now.mono).as_millis() + 2).unwrap_or(i64::MAX);
+            backoff_until_ms =
+                (!mutant!(BackoffEndNotStored)).then(|| now.wall_ms.saturating_add(left_ms));
+            (DeliveryState::Available, range.attempts)
+        }
         State::Held { .. } => (DeliveryState::Available, range.attempts - 1),
         State::Archiving(_) => (DeliveryState::Archiving, range.attempts),
         State::Finished => (DeliveryState::Acknowledged, 0),
     };
-    let is_new = state == DeliveryState::Available && delivery_count == 0;
-    (!is_new).then_some(StoredRange {
+    StoredRange {
         first: range.span.start,
         end: range.span.end,
         state,
         delivery_count,
-    })
+        backoff_until_ms,
+    }
 }

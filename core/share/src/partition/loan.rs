@@ -9,7 +9,7 @@ use std::sync::Arc;
 use chronik_model::{Mono, Offset, mutant};
 
 use super::ranges::{Span, State};
-use super::{Acquired, MAX_SPAN, SharePartition};
+use super::{Acquired, RangeState, SharePartition};
 
 /// The records that one member is about to get of one partition. Nothing is locked before [`SharePartition::lend`].
 #[derive(Debug)]
@@ -26,6 +26,8 @@ pub struct Loan {
     suspects: Option<i16>,
     /// All offsets before this one were offered.
     offered: Offset,
+    /// It takes no offset from this one on.
+    end: Offset,
 }
 
 impl Loan {
@@ -77,7 +79,11 @@ impl SharePartition {
     #[must_use]
     pub fn begin_loan(&self, max_records: u32, is_record_limit: bool) -> Loan {
         let (locks, enough) = (self.config.max_record_locks.into(), max_records.into());
-        let free = i64::saturating_sub(locks, self.ranges.count(State::is_held));
+        let free = i64::saturating_sub(locks, self.ranges.count(RangeState::Held));
+        let end = self
+            .order
+            .as_ref()
+            .and_then(|it| it.end_of_lending(&self.ranges));
         Loan {
             taken: Vec::new(),
             count: 0,
@@ -87,9 +93,10 @@ impl SharePartition {
             } else {
                 free
             },
-            room: locks - self.ranges.count(|it| !it.is_finished()),
+            room: if self.is_scanned() { 0 } else { self.room() },
             suspects: None,
             offered: Offset::ZERO,
+            end: end.unwrap_or(Offset(i64::MAX)),
         }
     }
 
@@ -99,11 +106,11 @@ impl SharePartition {
         if loan.count >= loan.enough.min(loan.most) {
             return None;
         }
-        let mut rest = self.ranges.from(loan.offered);
-        let available = rest.find(|it| it.state == State::Available);
+        let available = self.ranges.of(RangeState::Available, loan.offered).next();
         let end = self.ranges.end();
-        let new = (self.room_of(loan) > 0 && loan.offered <= end).then_some(end);
-        available.map(|it| it.span.start.max(loan.offered)).or(new)
+        let new = (loan.room > 0 && loan.offered <= end).then_some(end);
+        let wanted = available.map(|it| it.span.start.max(loan.offered)).or(new);
+        wanted.filter(|it| *it < loan.end)
     }
 
     /// The lowest offset that a member would get now.
@@ -114,9 +121,8 @@ impl SharePartition {
 
     /// Shows a loan the batch that has its [next wanted](Self::next_wanted) offset. Returns how many offsets it takes.
     pub fn offer(&mut self, batch: Span, loan: &mut Loan) -> i64 {
-        let before = loan.count;
-        let inside = self.ranges.from(batch.start);
-        let inside = inside.take_while(|it| it.span.start < batch.end);
+        let (before, batch) = (loan.count, batch.start..batch.end.min(loan.end));
+        let inside = self.ranges.within(batch.clone());
         for range in inside.filter(|it| it.state == State::Available) {
             let span = range.span.start.max(batch.start)..range.span.end.min(batch.end);
             let suspect = self.limit_for(range.attempts, range.peers);
@@ -124,7 +130,7 @@ impl SharePartition {
         }
         let end = self.ranges.end();
         if batch.contains(&end) {
-            let taken = loan.take(end..batch.end.min(end + self.room_of(loan)), 0, None);
+            let taken = loan.take(end..batch.end.min(end + loan.room), 0, None);
             loan.room -= taken;
             self.ranges.extend_to(end + taken);
         }
@@ -137,15 +143,18 @@ impl SharePartition {
     pub fn skip(&mut self, span: Span) {
         assert!(span.start <= self.ranges.end(), "no offset is passed over");
         let change = self.next_change();
-        self.ranges.extend_to(span.end);
+        if !self.is_scanned() {
+            self.ranges.finish_to(span.end, change);
+        }
         self.ranges.change(span, |range| {
-            if matches!(range.state, State::Available | State::Delayed { .. }) {
+            if matches!(
+                range.state,
+                State::Available | State::Blocked | State::Delayed { .. }
+            ) {
                 range.finish(change);
             }
         });
-        self.ranges.trim();
-        self.ranges.cut(self.ranges.start() + MAX_SPAN);
-        self.invariants();
+        self.settle();
     }
 
     /// Locks the records of a loan for a member.
@@ -163,14 +172,9 @@ impl SharePartition {
             self.arm(until);
         }
         self.counters.acquired += u64::from(peers);
-        self.invariants();
+        self.ranges.narrow(RangeState::Available);
+        self.settle();
         loan.taken
-    }
-
-    /// How many offsets behind the end a loan may still take.
-    fn room_of(&self, loan: &Loan) -> i64 {
-        let span = self.ranges.end().since(self.ranges.start());
-        loan.room.min(MAX_SPAN - span)
     }
 
     /// From half the delivery limit on, each attempt has half the records of the one before, and the last attempt has one. So

@@ -5,10 +5,13 @@
 //!  --> Available --------> Held -------------------------------> Finished
 //!       ^    ^              | |  reject, or the end               ^
 //!       |    '--------------' |  of the last attempt              | its dead letter is committed,
-//!       |   lock or session   |---------------------> Archiving --' or the group has none
-//!       |   ends              | release
+//!       |   session ends      |---------------------> Archiving --' or the group has none
+//!       |                     | release, or the lock ends
 //!       '------ Delayed <-----'
 //! ```
+//!
+//! With a delay, a record first waits in the `schedule`. With `order`, it is *blocked* instead of available while another
+//! record of its key is ahead.
 //!
 //! The state changes at once, and nothing is rolled back. Each change that has to be stored has a number. The host writes the
 //! changes, and answers an acknowledgement when its number is confirmed.
@@ -16,11 +19,17 @@
 mod acks;
 mod durable;
 mod loan;
+mod order;
 mod ranges;
+mod scan;
+mod schedule;
 #[cfg(test)]
 mod tests;
+mod verdict;
 mod view;
 
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use chronik_model::config::ShareConfig;
@@ -28,21 +37,38 @@ use chronik_model::{ErrorCode, Mono, Offset, mutant};
 
 pub use acks::{Ack, AckKind, ShareAcks};
 pub use loan::Loan;
+pub use order::KeyHash;
+use order::Order;
 pub use ranges::Span;
-use ranges::{Range, Ranges, State};
-pub use view::{Acquired, Counters, PartitionView, RangeState, RangeView};
+use ranges::{Ranges, State};
+pub use scan::{Scan, ScanKind, Seen};
+use schedule::Schedule;
+use verdict::{Verdict, backoff_ms};
+pub use view::{
+    Acquired, BlockingKey, Counters, PartitionView, RangeState, RangeView, WaitingBlock,
+};
 
-/// Most offsets from the start offset to the end of what is in flight. The number of finished ones is stored as an int32.
-const MAX_SPAN: i64 = 1 << 30;
+use crate::state::{Losses, Supplement};
 
-/// One partition as one share group sees it. Its memory follows the number of unfinished records, which
-/// `share.partition.max.record.locks` bounds.
+/// Most unfinished records in flight. With a finished range between any two, their state still fits into one batch.
+pub const MAX_UNFINISHED: u16 = 16_000;
+/// Records that are released together get at most so many different back-offs. Each is a range to keep and to store.
+const MAX_BACKOFF_PARTS: u64 = 8;
+
+/// One partition as one share group sees it. Its memory follows the number of unfinished records in flight.
 #[derive(Debug)]
 pub struct SharePartition {
     config: ShareConfig,
     ranges: Ranges,
-    /// No lock and no back-off ends before this.
-    due: Option<Mono>,
+    schedule: Schedule,
+    /// Set if the group has order by key.
+    order: Option<Order>,
+    /// No lock ends before this.
+    lock_due: Option<Mono>,
+    /// The end of each back-off with its offsets, of which some may be finished since.
+    backoffs: BinaryHeap<Reverse<(Mono, Offset, Offset)>>,
+    /// As loaded.
+    losses: Losses,
     changes: u64,
     confirmed: u64,
     /// Writes replace the whole state until this change is confirmed.
@@ -75,7 +101,8 @@ impl SharePartition {
     /// One that begins at `start`. That is its first change.
     #[must_use]
     pub fn new(config: ShareConfig, start: Offset) -> Self {
-        let mut new = Self::at(config, start);
+        let mut new = Self::at(config.clone(), start);
+        new.configure(config);
         if !mutant!(StartOffsetNotWritten) {
             new.next_change();
         }
@@ -90,11 +117,22 @@ impl SharePartition {
 
     /// Takes new settings. Running locks and back-offs keep their ends.
     pub fn configure(&mut self, config: ShareConfig) {
+        match (config.is_ordered_by_key, self.order.is_some()) {
+            (true, false) => self.order = Some(Order::begin(&mut self.ranges)),
+            (false, true) => {
+                self.order = None;
+                Order::end(&mut self.ranges);
+            }
+            (true, true) | (false, false) => {}
+        }
         self.config = config;
-        self.forgo_dead_letters();
+        if self.config.dead_letters.is_none() {
+            self.finish_archiving(self.ranges.start()..self.ranges.end());
+        }
+        self.settle();
     }
 
-    /// The first unfinished offset.
+    /// No unfinished or waiting offset comes before it.
     #[must_use]
     pub fn start(&self) -> Offset {
         self.ranges.start()
@@ -138,46 +176,49 @@ impl SharePartition {
         let change = if is_stored { self.next_change() } else { 0 };
         for (span, kind) in spans {
             let mut verdict = Verdict::new(&self.config, &mut self.counters, change);
-            let mut due = self.due;
-            self.ranges.change(span, |range| {
-                verdict.acknowledge(now, range, kind);
-                due = due.into_iter().chain(range.state.until()).min();
-            });
-            self.due = due;
+            (self.ranges).change(span.clone(), |range| verdict.acknowledge(now, range, kind));
+            match kind {
+                AckKind::Release => self.begin_backoff(now, span),
+                AckKind::Renew => self.arm(now.plus_ms(self.config.lock_duration_ms.into())),
+                AckKind::Gap | AckKind::Accept | AckKind::Reject => {}
+            }
         }
-        self.ranges.trim();
-        self.invariants();
+        self.settle();
         Ok(change)
     }
 
     /// The session of a member has ended: what it holds is available again, without a back-off.
     pub fn release(&mut self, member: &str) {
-        let count = self.end_attempts(|state| state.is_held_by(member));
-        self.counters.released += count;
-        self.invariants();
+        self.counters.released += self.end_attempts(|state| state.is_held_by(member), None);
+        self.settle();
     }
 
     /// When [`Self::tick`] is wanted.
     #[must_use]
-    pub const fn deadline(&self) -> Option<Mono> {
-        self.due
+    pub fn deadline(&self) -> Option<Mono> {
+        let backoff = self.backoffs.peek().map(|it| it.0.0);
+        self.lock_due.into_iter().chain(backoff).min()
     }
 
     /// Ends the locks and the back-offs that have run out.
     pub fn tick(&mut self, now: Mono) {
-        if self.due.is_none_or(|due| now < due) {
-            return;
-        }
         let is_over = |state: &State| state.until().is_some_and(|until| until <= now);
-        let count = self.end_attempts(|state| state.is_held() && is_over(state));
-        self.counters.timed_out += count;
-        self.ranges.change_all(|range| {
-            if is_over(&range.state) {
-                range.state = State::Available;
-            }
-        });
-        self.rearm();
-        self.invariants();
+        if self.lock_due.is_some_and(|due| due <= now) {
+            self.counters.timed_out += self.end_attempts(is_over, Some(now));
+            let held = self.ranges.of(RangeState::Held, Offset::ZERO);
+            self.lock_due = held.filter_map(|it| it.state.until()).min();
+        }
+        while let Some(Reverse((_, first, end))) =
+            self.backoffs.peek().copied().filter(|it| it.0.0 <= now)
+        {
+            self.backoffs.pop();
+            self.ranges.change(first..end, |range| {
+                if !range.state.is_held() && is_over(&range.state) {
+                    range.state = State::Available;
+                }
+            });
+        }
+        self.settle();
     }
 
     /// Finishes all offsets below the log start, whoever holds them.
@@ -187,6 +228,7 @@ impl SharePartition {
             return;
         }
         let (change, expired) = (self.next_change(), &mut self.counters.expired);
+        *expired += self.schedule.follow_log_start(log_start);
         self.ranges.extend_to(log_start);
         self.ranges.change(start..log_start, |range| {
             if !range.state.is_finished() {
@@ -194,13 +236,13 @@ impl SharePartition {
                 range.finish(change);
             }
         });
-        self.ranges.trim();
-        self.invariants();
+        self.settle();
     }
 
     /// The records whose dead letters may be written now, in order.
     pub fn dead_letters(&self) -> impl Iterator<Item = DeadRange> {
-        let durable = self.ranges.iter().filter(|it| it.changed <= self.confirmed);
+        let archiving = self.ranges.of(RangeState::Archiving, Offset::ZERO);
+        let durable = archiving.filter(|it| it.changed <= self.confirmed);
         durable.filter_map(|range| {
             let State::Archiving(cause) = range.state else {
                 return None;
@@ -216,6 +258,7 @@ impl SharePartition {
     /// The dead letters of these offsets are committed. Those that are *archiving* are finished.
     pub fn dead_letters_written(&mut self, span: Span) {
         self.counters.dead += self.finish_archiving(span);
+        self.settle();
     }
 
     /// Dead letters can not be written, for this reason. Their records stay unfinished.
@@ -239,52 +282,31 @@ impl SharePartition {
     #[must_use]
     pub fn is_busy(&self) -> bool {
         let can_write = self.dead_letter_error.is_none();
-        let mut states = self.ranges.iter().map(|it| &it.state);
-        states.any(|it| it.is_held() || (can_write && matches!(it, State::Archiving(_))))
+        let has = |kind| self.ranges.count(kind) > 0;
+        has(RangeState::Held) || (can_write && has(RangeState::Archiving))
     }
 
     /// Whether a record waits for the end of its back-off.
     #[must_use]
     pub fn has_delayed(&self) -> bool {
-        self.ranges.count(|it| matches!(it, State::Delayed { .. })) > 0
+        self.ranges.count(RangeState::Delayed) > 0
     }
 
-    /// What an operator is told.
+    /// About what it takes for waiting records and for keys, in bytes.
     #[must_use]
-    pub fn view(&self, now: Mono) -> PartitionView {
-        let ranges = self.ranges.iter().filter_map(|range| {
-            let (state, holder) = match &range.state {
-                State::Available => (RangeState::Available, None),
-                State::Delayed { .. } => (RangeState::Delayed, None),
-                State::Held { member, .. } => (RangeState::Held, Some(Arc::clone(member))),
-                State::Archiving(_) => (RangeState::Archiving, None),
-                State::Finished => return None,
-            };
-            let left = range.state.until().unwrap_or(now).since(now);
-            Some(RangeView {
-                first: range.span.start,
-                last: range.span.end - 1,
-                state,
-                holder,
-                attempts: range.attempts,
-                left_ms: i64::try_from(left.as_millis()).unwrap_or(i64::MAX),
-            })
-        });
-        PartitionView {
-            start: self.ranges.start(),
-            end: self.ranges.end(),
-            finished: self.ranges.count(State::is_finished).unsigned_abs(),
-            ranges: ranges.collect(),
-            counters: self.counters,
-            dead_letter_error: self.dead_letter_error.clone(),
-        }
+    pub fn memory_bytes(&self) -> usize {
+        self.schedule.memory_bytes() + self.order.as_ref().map_or(0, Order::memory_bytes)
     }
 
     fn at(config: ShareConfig, start: Offset) -> Self {
         Self {
             config,
             ranges: Ranges::at(start),
-            due: None,
+            schedule: Schedule::load(&Supplement::default(), start),
+            order: None,
+            lock_due: None,
+            backoffs: BinaryHeap::new(),
+            losses: Losses::default(),
             changes: 0,
             confirmed: 0,
             whole_until: 0,
@@ -293,21 +315,26 @@ impl SharePartition {
         }
     }
 
-    /// What holds between any two calls, whatever was loaded or acknowledged.
-    fn invariants(&self) {
-        self.ranges.invariants();
+    /// Ends each call that changes anything: keys go on, and the start offset moves.
+    fn settle(&mut self) {
+        if let Some(order) = &mut self.order {
+            order.review(&mut self.ranges, self.changes);
+        }
+        self.schedule.shrink(self.ranges.end());
+        let floor = self
+            .schedule
+            .span()
+            .map(|it| it.start)
+            .filter(|_| !mutant!(StartPassesWaiting));
+        self.ranges.trim(floor);
+        self.ranges.invariants(floor);
         assert!(
             self.confirmed.max(self.whole_until) <= self.changes,
             "changes are numbered in order"
         );
-        debug_assert!(
-            self.ranges.iter().all(|it| it.changed <= self.changes),
-            "a change that is not counted is never written"
-        );
-        let mut ends = self.ranges.iter().filter_map(|it| it.state.until());
-        debug_assert!(
-            ends.all(|until| self.due.is_some_and(|due| due <= until)),
-            "a tick comes for each lock and each back-off"
+        assert!(
+            self.ranges.count(RangeState::Held) == 0 || self.lock_due.is_some(),
+            "a tick comes for each lock"
         );
     }
 
@@ -318,8 +345,7 @@ impl SharePartition {
 
     /// Whether a member holds all of a span that does not begin before the start offset.
     fn holds(&self, member: &str, span: &Span) -> bool {
-        let ranges = self.ranges.from(span.start);
-        let mut ranges = ranges.take_while(|it| it.span.start < span.end);
+        let mut ranges = self.ranges.within(span.clone());
         let is_own = |state: &State| match mutant!(AnybodyAcknowledges) {
             true => state.is_held(),
             false => state.is_held_by(member),
@@ -327,26 +353,55 @@ impl SharePartition {
         span.end <= self.ranges.end() && ranges.all(|it| is_own(&it.state))
     }
 
-    /// Ends the attempts of the held records that are chosen. Returns their number.
-    fn end_attempts(&mut self, is_chosen: impl Fn(&State) -> bool) -> u64 {
-        let count = self.ranges.count(&is_chosen);
-        if count > 0 {
-            let change = self.next_change();
-            let mut verdict = Verdict::new(&self.config, &mut self.counters, change);
-            self.ranges.change_all(|range| {
-                if is_chosen(&range.state) {
-                    verdict.end_attempt(range, State::Available);
-                }
-            });
-            self.ranges.trim();
+    /// Ends the attempts of the held records that are chosen, with a back-off from that time on or with none. Returns their number.
+    fn end_attempts(
+        &mut self,
+        is_chosen: impl Fn(&State) -> bool,
+        backoff_from: Option<Mono>,
+    ) -> u64 {
+        let held = self.ranges.of(RangeState::Held, Offset::ZERO);
+        let spans = Vec::from_iter(
+            held.filter(|it| is_chosen(&it.state))
+                .map(|it| it.span.clone()),
+        );
+        self.changes += u64::from(!spans.is_empty());
+        let mut count = 0;
+        for span in spans {
+            count += span.end.0.abs_diff(span.start.0);
+            let mut verdict = Verdict::new(&self.config, &mut self.counters, self.changes);
+            self.ranges
+                .change(span.clone(), |range| verdict.end_attempt(range));
+            if let Some(now) = backoff_from {
+                self.begin_backoff(now, span);
+            }
         }
-        count.unsigned_abs()
+        count
     }
 
-    /// Nothing stays *archiving* in a group without dead letters.
-    fn forgo_dead_letters(&mut self) {
-        if self.config.dead_letters.is_none() {
-            self.finish_archiving(self.ranges.start()..self.ranges.end());
+    /// The available records of `span` that were delivered before begin their back-off, if the group has one.
+    fn begin_backoff(&mut self, now: Mono, span: Span) {
+        if self.config.backoff_ms <= 0 {
+            return;
+        }
+        let width = span
+            .end
+            .0
+            .abs_diff(span.start.0)
+            .div_ceil(MAX_BACKOFF_PARTS)
+            .cast_signed();
+        let mut first = span.start;
+        while first < span.end {
+            let end = span.end.min(first + width);
+            self.ranges.change(first..end, |range| {
+                let ms = backoff_ms(&self.config, range.attempts, range.span.start);
+                if range.state == State::Available && range.attempts > 0 && ms > 0 {
+                    let until = now.plus_ms(ms);
+                    range.state = State::Delayed { until };
+                    self.backoffs
+                        .push(Reverse((until, range.span.start, range.span.end)));
+                }
+            });
+            first = end;
         }
     }
 
@@ -359,95 +414,12 @@ impl SharePartition {
                 range.finish(change);
             }
         });
-        self.ranges.trim();
         self.changes += u64::from(count > 0);
         self.dead_letter_error = None;
-        self.invariants();
         count
     }
 
     fn arm(&mut self, at: Mono) {
-        self.due = Some(self.due.map_or(at, |due| due.min(at)));
-    }
-
-    fn rearm(&mut self) {
-        self.due = self.ranges.iter().filter_map(|it| it.state.until()).min();
-    }
-}
-
-/// What becomes of held records in one change.
-struct Verdict<'a> {
-    config: &'a ShareConfig,
-    counters: &'a mut Counters,
-    change: u64,
-}
-
-impl<'a> Verdict<'a> {
-    const fn new(config: &'a ShareConfig, counters: &'a mut Counters, change: u64) -> Self {
-        Self {
-            config,
-            counters,
-            change,
-        }
-    }
-
-    fn acknowledge(&mut self, now: Mono, range: &mut Range, kind: AckKind) {
-        assert!(range.state.is_held(), "all spans were checked first");
-        let records = range.records();
-        match kind {
-            AckKind::Gap => range.finish(self.change),
-            AckKind::Accept => {
-                self.counters.accepted += records;
-                range.finish(self.change);
-            }
-            AckKind::Release => {
-                self.counters.released += records;
-                self.end_attempt(range, released(self.config, now, range.attempts));
-            }
-            AckKind::Reject => {
-                self.counters.rejected += records;
-                self.give_up(range, DeadCause::Rejected);
-            }
-            AckKind::Renew => {
-                self.counters.renewed += records;
-                if let State::Held { until, .. } = &mut range.state {
-                    *until = now.plus_ms(self.config.lock_duration_ms.into());
-                }
-            }
-        }
-    }
-
-    /// The records get the state `next`, unless this was their last attempt.
-    fn end_attempt(&mut self, range: &mut Range, next: State) {
-        assert!(range.attempts > 0, "a running attempt is counted");
-        if range.attempts >= self.config.delivery_count_limit {
-            self.counters.exhausted += range.records();
-            if self.config.dead_letters.is_none() {
-                self.counters.discarded += range.records();
-            }
-            self.give_up(range, DeadCause::Exhausted);
-        } else {
-            (range.state, range.changed) = (next, self.change);
-        }
-    }
-
-    fn give_up(&self, range: &mut Range, cause: DeadCause) {
-        if self.config.dead_letters.is_some() {
-            (range.state, range.peers, range.changed) = (State::Archiving(cause), 0, self.change);
-        } else {
-            range.finish(self.change);
-        }
-    }
-}
-
-/// The state of a record that is released after so many attempts. The back-off doubles with each.
-fn released(config: &ShareConfig, now: Mono, attempts: i16) -> State {
-    let factor = 1 << (attempts - 1).clamp(0, 32);
-    let backoff_ms = config.backoff_ms.saturating_mul(factor);
-    match backoff_ms.min(config.backoff_max_ms) {
-        ..=0 => State::Available,
-        ms => State::Delayed {
-            until: now.plus_ms(ms),
-        },
+        self.lock_due = Some(self.lock_due.map_or(at, |due| due.min(at)));
     }
 }

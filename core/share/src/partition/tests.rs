@@ -1,9 +1,10 @@
 //! Stories of one share-partition. Its log has batches of ten records.
 
+mod jobs;
 mod model;
 
 use chronik_model::config::DeadLetters;
-use chronik_model::{LeaderEpoch, TopicName, killed_by};
+use chronik_model::{LeaderEpoch, Now, TopicName, killed_by};
 
 use super::*;
 use crate::state::{DeliveryState, StateEpoch, StateWrite, StoredRange};
@@ -55,7 +56,8 @@ impl Story {
     }
 
     fn write(&self) -> StateWrite {
-        self.machine.write(StateEpoch(0), LeaderEpoch(0))
+        let (mono, wall_ms) = (self.now, 0);
+        (self.machine).write(Now { mono, wall_ms }, StateEpoch(0), LeaderEpoch(0))
     }
 
     fn confirm(&mut self) {
@@ -78,7 +80,18 @@ fn stored(first: i64, end: i64, state: DeliveryState, delivery_count: i16) -> St
         end: Offset(end),
         state,
         delivery_count,
+        backoff_until_ms: None,
     }
+}
+
+fn load(config: ShareConfig, start: Offset, ranges: &[StoredRange]) -> SharePartition {
+    SharePartition::load(
+        Now::default(),
+        config,
+        start,
+        ranges,
+        &Supplement::default(),
+    )
 }
 
 fn dead_letters() -> DeadLetters {
@@ -188,31 +201,44 @@ fn one_slow_record_does_not_stop_its_partition() {
 }
 
 #[test]
-fn a_long_gap_waits_for_the_start_offset() {
+fn a_long_gap_behind_a_held_record_does_not_stop_its_partition() {
     let mut story = Story::new(|_| ());
-    let gap_end = Offset(5 * MAX_SPAN);
+    let gap_end = Offset(5 << 31);
     story.take("a", 1, true);
     story.machine.skip(Offset(1)..gap_end);
-    assert_eq!(story.machine.first_available(), None);
+    assert_eq!(story.machine.first_available(), Some(gap_end));
     story.ack("a", &[(0, 0, ACCEPT)]).unwrap();
-    story.machine.skip(Offset(MAX_SPAN)..gap_end);
     assert_eq!(story.machine.start(), gap_end);
 }
 
 #[test]
-fn the_back_off_doubles_up_to_its_limit() {
-    let mut story = Story::new(|config| {
-        (config.backoff_ms, config.backoff_max_ms) = (100, 300);
-        config.max_record_locks = 1;
-    });
-    for (attempt, wait_ms) in (1..).zip([100, 200, 300, 300]) {
+fn the_back_off_doubles_up_to_its_limit_also_after_a_lock_has_run_out() {
+    let mut story = Story::new(|config| (config.backoff_ms, config.backoff_max_ms) = (100, 300));
+    for (attempt, (least_ms, most_ms)) in
+        (1..).zip([(100, 120), (200, 240), (300, 300), (300, 300)])
+    {
         assert_eq!(story.take("a", 1, true), [(0, 0, attempt)]);
-        story.ack("a", &[(0, 0, RELEASE)]).unwrap();
-        assert_eq!(story.machine.deadline(), Some(story.now.plus_ms(wait_ms)));
-        story.pass(wait_ms - 1);
-        assert_eq!(story.machine.first_available(), None);
-        story.pass(1);
+        match attempt {
+            2 => story.pass(30_000),
+            _ => story.ack("a", &[(0, 0, RELEASE)]).unwrap(),
+        }
+        story.pass(least_ms - 1);
+        assert_eq!(story.machine.first_available(), Some(Offset(1)));
+        story.pass(most_ms - least_ms + 1);
     }
+}
+
+#[test]
+fn records_in_back_off_take_no_locks_and_return_in_eight_parts() {
+    let mut story = Story::new(|config| config.backoff_ms = 10_000);
+    while let [(first, last, _)] = story.take("a", 2_000, true)[..] {
+        story.ack("a", &[(first, last, RELEASE)]).unwrap();
+    }
+    let view = story.machine.view(story.now);
+    assert_eq!(
+        (view.end, view.ranges.len()),
+        (Offset(MAX_UNFINISHED.into()), 8 * 8)
+    );
 }
 
 #[test]
@@ -244,7 +270,7 @@ fn offsets_between_stored_ranges_are_delivered_after_a_load() {
         stored(12, i64::MAX, DeliveryState::Acknowledged, -1),
     ];
     let mut story = Story::new(|_| ());
-    story.machine = SharePartition::load(ShareConfig::default(), Offset(3), &ranges);
+    story.machine = load(ShareConfig::default(), Offset(3), &ranges);
     let expected = [(3, 4, 1), (8, 8, 1), (9, 9, 2), (10, 11, 1)];
     assert_eq!(story.take("a", 100, true), expected);
 }
@@ -252,7 +278,7 @@ fn offsets_between_stored_ranges_are_delivered_after_a_load() {
 #[test]
 fn a_cut_is_written_whole_until_it_is_confirmed() {
     let mut story = Story::new(|_| ());
-    story.machine = SharePartition::load(ShareConfig::default(), Offset(30), &[]);
+    story.machine = load(ShareConfig::default(), Offset(30), &[]);
     story.machine.cut(Offset(30));
     assert!(!story.write().whole);
     story.machine.cut(Offset(20));

@@ -2,7 +2,14 @@
 
 use std::sync::Arc;
 
-use chronik_model::Offset;
+use chronik_model::{Mono, Offset};
+
+use super::ranges::State;
+use super::{SharePartition, Span};
+use crate::state::Supplement;
+
+/// Most blocks and most keys of a view.
+const MAX_LISTED: usize = 100;
 
 /// Offsets that a member has acquired with one ShareFetch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,11 +25,11 @@ pub struct Acquired {
 /// A share-partition as its leader has it in memory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionView {
-    /// The first unfinished offset.
+    /// No unfinished or waiting offset comes before it.
     pub start: Offset,
     /// No offset from here on has been delivered.
     pub end: Offset,
-    /// Finished offsets between `start` and `end`.
+    /// Offsets between `start` and `end` that are finished, or wait for their time.
     pub finished: u64,
     /// The unfinished offsets between `start` and `end`, in order.
     pub ranges: Vec<RangeView>,
@@ -30,6 +37,32 @@ pub struct PartitionView {
     pub counters: Counters,
     /// Why the last dead letter could not be written, until one is.
     pub dead_letter_error: Option<Arc<str>>,
+    /// The waiting, cancelled and lost records, as the next write stores them.
+    pub supplement: Supplement,
+    /// The blocks in which the next 100 records become due, by their earliest. After a load, some are not known yet.
+    pub next_blocks: Vec<WaitingBlock>,
+    /// The 100 keys with the most records behind their first.
+    pub blocking_keys: Vec<BlockingKey>,
+}
+
+/// Offsets among which some records wait for their time: those behind the cursor that are not cancelled.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WaitingBlock {
+    /// The offsets.
+    pub span: Span,
+    /// Records up to this timestamp were due, in ms since 1970.
+    pub cursor_ms: i64,
+    /// No waiting record of them has an earlier timestamp, in ms since 1970.
+    pub earliest_ms: i64,
+}
+
+/// A key with several unfinished records. The leader has only its hash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BlockingKey {
+    /// The offset of its first unfinished record.
+    pub first: Offset,
+    /// How many others it has.
+    pub behind: u64,
 }
 
 /// Unfinished offsets that are alike.
@@ -54,6 +87,8 @@ pub struct RangeView {
 pub enum RangeState {
     /// For a member that fetches.
     Available,
+    /// For another record of their key.
+    Blocked,
     /// For the end of their back-off.
     Delayed,
     /// For the acknowledgement of their holder.
@@ -81,10 +116,52 @@ pub struct Counters {
     pub exhausted: u64,
     /// Those of them whose group has no dead letters.
     pub discarded: u64,
-    /// Unfinished when the log start passed them.
+    /// Unfinished when the log start passed them, or waiting when compaction removed them.
     pub expired: u64,
     /// Written as dead letters.
     pub dead: u64,
+}
+
+impl SharePartition {
+    /// What an operator is told.
+    #[must_use]
+    pub fn view(&self, now: Mono) -> PartitionView {
+        let ranges = self.ranges.iter().filter_map(|range| {
+            let holder = match &range.state {
+                State::Held { member, .. } => Some(Arc::clone(member)),
+                State::Available
+                | State::Blocked
+                | State::Delayed { .. }
+                | State::Archiving(_)
+                | State::Finished => None,
+            };
+            let left = range.state.until().unwrap_or(now).since(now);
+            Some(RangeView {
+                first: range.span.start,
+                last: range.span.end - 1,
+                state: range.state.kind()?,
+                holder,
+                attempts: range.attempts,
+                left_ms: i64::try_from(left.as_millis()).unwrap_or(i64::MAX),
+            })
+        });
+        let (start, end) = (self.ranges.start(), self.ranges.end());
+        PartitionView {
+            start,
+            end,
+            finished: (end.since(start) - self.ranges.unfinished()).unsigned_abs(),
+            ranges: ranges.collect(),
+            counters: self.counters,
+            dead_letter_error: self.dead_letter_error.clone(),
+            supplement: self.supplement(),
+            next_blocks: self.schedule.next_blocks(MAX_LISTED),
+            blocking_keys: self
+                .order
+                .iter()
+                .flat_map(|it| it.blocking(MAX_LISTED))
+                .collect(),
+        }
+    }
 }
 
 impl std::ops::AddAssign for Counters {
@@ -97,7 +174,8 @@ impl std::ops::AddAssign for Counters {
         self.timed_out += other.timed_out;
         self.exhausted += other.exhausted;
         self.discarded += other.discarded;
-        self.expired += other.expired;
+        // A restored state can name any number.
+        self.expired = self.expired.saturating_add(other.expired);
         self.dead += other.dead;
     }
 }

@@ -7,7 +7,7 @@ use chronik_coordinator::{Appends, Coordinator, Outcome, Record, Topics, Waiter}
 use chronik_model::usage::{StateKind, StateUsage, pattern_of, text_bytes};
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, mutant};
 
-use super::ranges::{FEW_RANGES, MAX_RANGES, count_finished, merge_finished, overlay};
+use super::ranges::{FEW_RANGES, lay_over, overlay};
 use super::record::{self, RecordType, Value};
 use super::request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};
 use super::stored::{ShareKey, StateEpoch, StoredRange, StoredState};
@@ -60,7 +60,9 @@ impl Coordinator for StateCoordinator {
     fn replay(&mut self, record: &Record, _written_ms: i64) -> Result<(), String> {
         match record::decode(record)? {
             (RecordType::Snapshot, key, Some(value)) => {
-                self.entries.insert(key, Entry::new(value));
+                let entry = Entry::new(value)
+                    .ok_or_else(|| format!("the state of {key} has too many ranges"))?;
+                self.entries.insert(key, entry);
             }
             (RecordType::Snapshot, key, None) => {
                 self.entries.remove(&key);
@@ -70,7 +72,8 @@ impl Coordinator for StateCoordinator {
                 let entry = self.entries.get_mut(&key);
                 let is_its = |it: &&mut Entry| it.value.snapshot_epoch == update.snapshot_epoch;
                 if let Some(entry) = entry.filter(is_its) {
-                    entry.replay_update(update);
+                    let applied = entry.replay_update(update);
+                    applied.ok_or_else(|| format!("the state of {key} has too many ranges"))?;
                 }
             }
             (RecordType::Update, _, None) => {}
@@ -130,7 +133,8 @@ impl Coordinator for StateCoordinator {
             // The nodes of the map are about half full.
             let bytes = 2 * size_of::<(ShareKey, Entry)>()
                 + text_bytes(&key.group)
-                + ranges * size_of::<StoredRange>();
+                + ranges * size_of::<StoredRange>()
+                + entry.value.state.supplement.heap_bytes();
             (usage.of(StateKind::Offsets)).add_owned(&pattern_of(&key.group), 1, bytes);
         }
     }
@@ -170,11 +174,7 @@ impl StateCoordinator {
             }
             (StateOp::Write(write), Some(entry)) => entry.write(&write, sequence, log),
             (StateOp::Summary, entry) => {
-                let summary = |entry: &mut Entry| StoredState {
-                    ranges: Vec::new(),
-                    ..entry.value.state
-                };
-                let found = entry.map_or_else(StoredState::absent, summary);
+                let found = entry.map_or_else(StoredState::absent, |it| it.value.state.abridged());
                 Ok(StateResponse::State(found))
             }
             (StateOp::Delete { state_epoch }, entry) => {
@@ -189,6 +189,7 @@ impl StateCoordinator {
                     state_epoch,
                     start_offset,
                     ranges,
+                    supplement,
                 },
                 _,
             ) => {
@@ -196,6 +197,7 @@ impl StateCoordinator {
                     state_epoch,
                     start_offset,
                     ranges,
+                    supplement,
                     ..StoredState::absent()
                 };
                 self.initialize(state, log)
@@ -217,14 +219,12 @@ impl StateCoordinator {
             state.leader_epoch = old.value.state.leader_epoch;
             snapshot_epoch = old.value.snapshot_epoch;
         }
-        let mut entry = Entry::new(Value {
+        let entry = Entry::new(Value {
             snapshot_epoch,
             sequence: 0,
             state,
         });
-        if entry.value.state.ranges.len() > MAX_RANGES {
-            return Err(ErrorCode::InvalidRequest);
-        }
+        let mut entry = entry.ok_or(ErrorCode::InvalidRequest)?;
         entry.snapshot(log);
         self.entries.insert(log.key.clone(), entry);
         Ok(StateResponse::Done)
@@ -232,33 +232,49 @@ impl StateCoordinator {
 }
 
 impl Entry {
-    /// The ranges of `value` may be in any order.
-    fn new(value: Value) -> Self {
+    /// The ranges of `value` may be in any order. `None` if they are too many, as for the next three.
+    fn new(mut value: Value) -> Option<Self> {
+        let (ranges, start_offset) = (
+            std::mem::take(&mut value.state.ranges),
+            value.state.start_offset,
+        );
         let changes = Vec::new();
         let mut entry = Self { value, changes };
-        let state = &entry.value.state;
-        entry.set_ranges(laid_over(&[], &state.ranges, state.start_offset));
-        entry
+        entry.replace_ranges(&ranges, start_offset)?;
+        Some(entry)
     }
 
-    fn set_ranges(&mut self, ranges: Vec<StoredRange>) {
-        debug_assert!(
-            ranges.is_sorted_by(|a, b| a.end <= b.first),
-            "an overlay leaves no overlaps"
-        );
-        self.value.state.finished = count_finished(&ranges);
-        self.value.state.ranges = ranges;
+    fn replace_ranges(
+        &mut self,
+        ranges: &[StoredRange],
+        start_offset: Option<Offset>,
+    ) -> Option<()> {
+        let (state, mut list) = (&mut self.value.state, Vec::new());
+        state.finished = lay_over(&mut list, ranges, start_offset.unwrap_or_default())?;
+        (state.start_offset, state.ranges) = (start_offset, list);
+        Some(())
     }
 
-    fn replay_update(&mut self, update: Value) {
-        let (state, start_offset) = (&mut self.value.state, update.state.start_offset);
+    fn change_ranges(
+        &mut self,
+        changes: &[StoredRange],
+        start_offset: Option<Offset>,
+    ) -> Option<()> {
+        let state = &mut self.value.state;
+        state.finished += lay_over(&mut state.ranges, changes, start_offset.unwrap_or_default())?;
+        state.start_offset = start_offset;
+        Some(())
+    }
+
+    fn replay_update(&mut self, update: Value) -> Option<()> {
+        self.change_ranges(&update.state.ranges, update.state.start_offset)?;
+        let state = &mut self.value.state;
         state.leader_epoch = update.state.leader_epoch;
         state.written_epoch = update.state.written_epoch;
-        state.start_offset = start_offset;
-        let ranges = laid_over(&state.ranges, &update.state.ranges, start_offset);
-        self.set_ranges(ranges);
+        state.supplement = update.state.supplement;
         self.value.sequence = update.sequence;
         self.changes = overlay(&[], &update.state.ranges, Offset::ZERO);
+        Some(())
     }
 
     fn is_newer_than(&self, epoch: StateEpoch) -> bool {
@@ -306,18 +322,21 @@ impl Entry {
             return Ok(StateResponse::Done);
         }
         let written_start = record::offset_or_none(write.start_offset.0);
-        let (below, start_offset) = match write.whole {
-            true => (&[][..], written_start),
-            false => (&state.ranges[..], written_start.max(state.start_offset)),
+        let laid = match write.whole {
+            true => self.replace_ranges(&write.ranges, written_start),
+            false => self.change_ranges(&write.ranges, written_start.max(state.start_offset)),
         };
-        let ranges = laid_over(below, &write.ranges, start_offset);
-        if ranges.len() > MAX_RANGES {
-            return Err(ErrorCode::InvalidRequest);
-        }
-        self.set_ranges(ranges);
+        laid.ok_or(ErrorCode::InvalidRequest)?;
         let state = &mut self.value.state;
+        let (old, new) = (state.supplement.losses, write.supplement.losses);
+        let has_risen = new.given_up > old.given_up || new.expired > old.expired;
+        // Only a leader knows of waiting records. Without its supplement they would count as finished.
+        if is_numbered {
+            state.supplement.clone_from(&write.supplement);
+            state.supplement.losses.at_ms = if has_risen { log.wall_ms } else { old.at_ms };
+        }
         (state.leader_epoch, self.value.sequence) = known.max((write.leader_epoch, sequence));
-        (state.start_offset, state.written_epoch) = (start_offset, write.leader_epoch);
+        state.written_epoch = write.leader_epoch;
         if write.whole || state.ranges.len() <= FEW_RANGES {
             self.snapshot(log);
         } else {
@@ -364,16 +383,6 @@ impl Log<'_> {
         self.out.records.extend(tombstones);
         self.out.subjects.push(Arc::clone(&self.key.group));
     }
-}
-
-fn laid_over(
-    below: &[StoredRange],
-    changes: &[StoredRange],
-    start_offset: Option<Offset>,
-) -> Vec<StoredRange> {
-    let mut ranges = overlay(below, changes, start_offset.unwrap_or_default());
-    merge_finished(&mut ranges);
-    ranges
 }
 
 fn exists(topics: &dyn Topics, key: &ShareKey) -> bool {

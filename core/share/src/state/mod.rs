@@ -5,12 +5,14 @@ mod ranges;
 mod record;
 mod request;
 mod stored;
+mod supplement;
 #[cfg(test)]
 mod tests;
 mod wire;
 
 pub use coordinator::StateCoordinator;
-pub use ranges::{decode_ranges, encode_ranges};
+pub use ranges::{decode_progress, encode_progress};
 pub use request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};
 pub use stored::{DeliveryState, ShareKey, StateEpoch, StoredRange, StoredState};
-pub use wire::{ByTopic, StateApi, encode_request};
+pub use supplement::{Cancelled, Losses, MAX_CANCELLED, MAX_STRETCHES, Stretch, Supplement};
+pub use wire::{ByTopic, SUPPLEMENT_TAG, StateApi, encode_request};

@@ -4,15 +4,18 @@ use bytes::{Bytes, BytesMut};
 use chronik_model::Offset;
 use chronik_model::codec::wire::{Reader, WireError, Writer};
 
+use super::Supplement;
 use super::stored::{DeliveryState, StoredRange};
 
 /// A list up to this length is kept exactly as it was written, and is always stored as a whole.
 pub(super) const FEW_RANGES: usize = 32;
-/// Most ranges of one share-partition. A group has at most 10,000 unfinished records, with one finished range between any
+/// Most ranges of one share-partition. It has at most 16,000 unfinished records, with one finished range between any
 /// two. So many fit into one batch of the default size.
 pub(super) const MAX_RANGES: usize = 32_768;
 /// Of one range on the wire, with its empty tagged fields.
 const RANGE_BYTES: usize = 20;
+/// Our tagged field of a range, with the end of its back-off.
+const BACKOFF_TAG: u32 = 10_000;
 
 /// Lays `changes` over `below`, and leaves out the offsets before `start`. A later change wins over an earlier one.
 /// `below` and the result are sorted and without overlaps.
@@ -37,6 +40,7 @@ pub(super) fn overlay(
         let continues = |last: &StoredRange| {
             (last.end, last.state, last.delivery_count)
                 == (first, range.state, range.delivery_count)
+                && last.backoff_until_ms == range.backoff_until_ms
         };
         match result.last_mut() {
             _ if first >= end => {}
@@ -62,12 +66,39 @@ pub(super) fn overlay(
     result
 }
 
-/// Makes one range of finished neighbours in a long list. Behind one stuck record, accepted and rejected ones could
-/// otherwise alternate without end.
-pub(super) fn merge_finished(ranges: &mut Vec<StoredRange>) {
-    if ranges.len() <= FEW_RANGES {
-        return;
+/// Lays `changes` over a sorted list in place, and leaves out the offsets before `start`. It looks only at the ranges that this
+/// can touch. Returns by how many the finished offsets have grown, or `None`, without a change, if the list would get too long.
+pub(super) fn lay_over(
+    list: &mut Vec<StoredRange>,
+    changes: &[StoredRange],
+    start: Offset,
+) -> Option<i64> {
+    let dropped = list.first().map(|it| it.first).filter(|it| *it < start);
+    let first = changes.iter().map(|it| it.first).chain(dropped).min();
+    let end = changes.iter().map(|it| it.end).fold(start, Offset::max);
+    let touched = match first {
+        _ if list.len() <= FEW_RANGES => 0..list.len(),
+        Some(first) => {
+            list.partition_point(|it| it.end < first)..list.partition_point(|it| it.first <= end)
+        }
+        None => return Some(0),
+    };
+    let below = list.get(touched.clone())?;
+    let (mut new, untouched) = (overlay(below, changes, start), list.len() - below.len());
+    if untouched + new.len() > FEW_RANGES {
+        merge_finished(&mut new);
     }
+    if untouched + new.len() > MAX_RANGES {
+        return None;
+    }
+    let grown = count_finished(&new) - count_finished(below);
+    list.splice(touched, new);
+    Some(grown)
+}
+
+/// Makes one range of finished neighbours, for a long list. Behind one stuck record, accepted and rejected ones could
+/// otherwise alternate without end.
+fn merge_finished(ranges: &mut Vec<StoredRange>) {
     ranges.dedup_by(|next, last| {
         let merges = last.end == next.first && last.state.is_finished() && next.state.is_finished();
         if merges {
@@ -79,10 +110,9 @@ pub(super) fn merge_finished(ranges: &mut Vec<StoredRange>) {
 }
 
 /// How many of the offsets are finished.
-pub(super) fn count_finished(ranges: &[StoredRange]) -> i32 {
+pub(super) fn count_finished(ranges: &[StoredRange]) -> i64 {
     let finished = ranges.iter().filter(|range| range.state.is_finished());
-    let count: i64 = finished.map(|range| range.end.since(range.first)).sum();
-    i32::try_from(count).unwrap_or(i32::MAX)
+    finished.map(|range| range.end.since(range.first)).sum()
 }
 
 /// Writes Kafka's array of state batches.
@@ -93,7 +123,10 @@ pub(super) fn write_ranges(out: &mut Writer<'_>, ranges: &[StoredRange]) {
         out.i64((range.end - 1).0);
         out.i8(range.state.code());
         out.i16(range.delivery_count);
-        out.tag_count(0);
+        out.tag_count(range.backoff_until_ms.is_some().into());
+        if let Some(until_ms) = range.backoff_until_ms {
+            out.tag(BACKOFF_TAG, |out| out.i64(until_ms));
+        }
     }
 }
 
@@ -104,29 +137,62 @@ pub(super) fn read_ranges(it: &mut Reader<'_>) -> Result<Option<Vec<StoredRange>
     for _ in 0..count {
         let (first, end) = (Offset(it.i64()?), Offset(it.i64()?).next());
         let (state, delivery_count) = (DeliveryState::from_code(it.i8()?), it.i16()?);
-        it.skip_tags()?;
+        let mut backoff_until_ms = None;
+        it.visit_tags(|tag, mut it| {
+            if tag == BACKOFF_TAG {
+                backoff_until_ms = Some(it.i64()?);
+            }
+            Ok(())
+        })?;
         let is_valid = Offset::ZERO <= first && first < end && delivery_count >= 0;
         ranges.extend(state.filter(|_| is_valid).map(|state| StoredRange {
             first,
             end,
             state,
             delivery_count,
+            backoff_until_ms,
         }));
     }
     Ok((ranges.len() == count).then_some(ranges))
 }
 
-/// Ranges as the value of a tagged field.
+/// Writes ranges, and behind them a supplement that is not empty.
+pub(super) fn write_progress(
+    out: &mut Writer<'_>,
+    ranges: &[StoredRange],
+    supplement: &Supplement,
+) {
+    write_ranges(out, ranges);
+    if !supplement.is_empty() {
+        supplement.write(out);
+    }
+}
+
+/// Reads all of what [`write_progress`] wrote. It gives `None` if that is invalid.
+pub(super) fn read_progress(
+    it: &mut Reader<'_>,
+) -> Result<Option<(Vec<StoredRange>, Supplement)>, WireError> {
+    let ranges = read_ranges(it)?.filter(|it| it.len() <= MAX_RANGES);
+    let supplement = match it.remaining() {
+        0 => Some(Supplement::default()),
+        _ => Supplement::read(it)?,
+    };
+    Ok(ranges.zip(supplement))
+}
+
+/// What is known of the records behind a start offset, as the value of a tagged field.
+///
+/// Before feature version 3, a node takes the ranges and ignores the supplement. It would count waiting records as finished,
+/// so it must never be given bytes with a stretch.
 #[must_use]
-pub fn encode_ranges(ranges: &[StoredRange]) -> Bytes {
+pub fn encode_progress(ranges: &[StoredRange], supplement: &Supplement) -> Bytes {
     let mut bytes = BytesMut::new();
-    write_ranges(&mut Writer::new(&mut bytes, true), ranges);
+    write_progress(&mut Writer::new(&mut bytes, true), ranges, supplement);
     bytes.freeze()
 }
 
-/// Reads what [`encode_ranges`] wrote. It gives `None` for malformed bytes, and for more ranges than a state may have.
+/// Reads what [`encode_progress`] wrote. It gives `None` for malformed bytes, and for more ranges than a state may have.
 #[must_use]
-pub fn decode_ranges(bytes: &Bytes) -> Option<Vec<StoredRange>> {
-    let ranges = read_ranges(&mut Reader::new(bytes, true)).ok()??;
-    (ranges.len() <= MAX_RANGES).then_some(ranges)
+pub fn decode_progress(bytes: &Bytes) -> Option<(Vec<StoredRange>, Supplement)> {
+    read_progress(&mut Reader::new(bytes, true)).ok()?
 }

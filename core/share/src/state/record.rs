@@ -7,6 +7,7 @@ use chronik_coordinator::Record;
 use chronik_model::codec::wire::{Reader, WireError, Writer};
 use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
+use super::Supplement;
 use super::ranges::{read_ranges, write_ranges};
 use super::stored::{ShareKey, StateEpoch, StoredRange, StoredState};
 
@@ -16,6 +17,8 @@ const SHARE_STATE_VERSION: i16 = 0;
 const FINISHED_TAG: u32 = 0;
 /// Our tagged field with the leader epoch of the last write, and the last sequence number.
 const ORDER_TAG: u32 = 10_000;
+/// Our tagged field with a supplement that is not empty.
+const SUPPLEMENT_TAG: u32 = 10_001;
 
 /// The type of a record, with which its key begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,12 +78,18 @@ pub(super) fn encode(
         out.i64(wall_ms);
     }
     write_ranges(&mut out, ranges);
-    out.tag_count(2);
-    out.tag(FINISHED_TAG, |out| out.i32(state.finished));
+    let has_supplement = !state.supplement.is_empty();
+    out.tag_count(2 + u32::from(has_supplement));
+    out.tag(FINISHED_TAG, |out| {
+        out.i32(i32::try_from(state.finished).unwrap_or(i32::MAX))
+    });
     out.tag(ORDER_TAG, |out| {
         out.i32(state.written_epoch.0);
         out.i64(value.sequence);
     });
+    if has_supplement {
+        out.tag(SUPPLEMENT_TAG, |out| state.supplement.write(out));
+    }
     Record {
         key: key_bytes(kind, key),
         value: Some(bytes.freeze()),
@@ -132,17 +141,23 @@ fn read_value(kind: RecordType, it: &mut Reader<'_>) -> Result<Option<Value>, Wi
         it.take(2 * size_of::<i64>())?;
     }
     let ranges = read_ranges(it)?;
-    let mut sequence = 0;
+    let (mut sequence, mut supplement) = (0, Some(Supplement::default()));
     it.visit_tags(|tag, mut it| {
         if tag == ORDER_TAG {
             (state.written_epoch, sequence) = (LeaderEpoch(it.i32()?), it.i64()?);
+        } else if tag == SUPPLEMENT_TAG {
+            supplement = Supplement::read(&mut it)?;
         }
         Ok(())
     })?;
-    Ok(ranges.map(|ranges| Value {
+    Ok(ranges.zip(supplement).map(|(ranges, supplement)| Value {
         snapshot_epoch,
         sequence,
-        state: StoredState { ranges, ..state },
+        state: StoredState {
+            ranges,
+            supplement,
+            ..state
+        },
     }))
 }
 

@@ -2,6 +2,7 @@
 
 use chronik_model::{ErrorCode, LeaderEpoch, Offset};
 
+use super::Supplement;
 use super::stored::{ShareKey, StateEpoch, StoredRange, StoredState};
 
 /// One operation on one share-partition.
@@ -26,6 +27,8 @@ pub enum StateOp {
         start_offset: Option<Offset>,
         /// Empty, except in a restore.
         ranges: Vec<StoredRange>,
+        /// The same.
+        supplement: Supplement,
     },
     /// Fences older leaders and answers with the whole state. Without a state it is `INVALID_REQUEST`.
     Read {
@@ -58,6 +61,18 @@ pub struct StateWrite {
     /// The start offset and the ranges replace all that is stored. A leader says so after it has cut the state at the end
     /// of its log, until such a write is confirmed.
     pub whole: bool,
+    /// It replaces the stored one.
+    pub supplement: Supplement,
+}
+
+impl StateWrite {
+    /// Leaves out what nodes below feature version 3 can not store. There, no record waits or is cancelled.
+    pub fn keep_to_kafkas_fields(&mut self) {
+        self.supplement = Supplement::default();
+        for range in &mut self.ranges {
+            range.backoff_until_ms = None;
+        }
+    }
 }
 
 /// The answer to an operation that succeeded.

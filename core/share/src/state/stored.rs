@@ -4,7 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 
 use chronik_model::batch::partition_for_group;
-use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, ids};
+use chronik_model::{
+    LeaderEpoch, Offset, PartitionIndex, ShareSummary, TopicId, TopicPartition, ids,
+};
+
+use super::Supplement;
 
 /// A share-partition: one partition as one share group sees it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -103,6 +107,8 @@ pub struct StoredRange {
     pub state: DeliveryState,
     /// How many attempts to deliver them have ended.
     pub delivery_count: i16,
+    /// When their back-off ends, in ms since 1970. It is stored from feature version 3 on.
+    pub backoff_until_ms: Option<i64>,
 }
 
 /// The durable state of one share-partition.
@@ -116,16 +122,18 @@ pub struct StoredState {
     pub written_epoch: LeaderEpoch,
     /// All offsets below it are finished. `None` until a leader has applied `share.auto.offset.reset`.
     pub start_offset: Option<Offset>,
-    /// How many offsets from the start offset on are finished.
-    pub finished: i32,
+    /// How many offsets from the start offset on are finished, or wait for their time.
+    pub finished: i64,
     /// Sorted, without overlaps, and not below the start offset. Offsets outside them are available, with a count of 0.
     pub ranges: Vec<StoredRange>,
+    /// The waiting, cancelled and lost records.
+    pub supplement: Supplement,
 }
 
 impl StoredState {
     /// What a summary says of a share-partition without state.
     #[must_use]
-    pub const fn absent() -> Self {
+    pub fn absent() -> Self {
         Self {
             state_epoch: StateEpoch(0),
             leader_epoch: LeaderEpoch(0),
@@ -133,6 +141,45 @@ impl StoredState {
             start_offset: None,
             finished: 0,
             ranges: Vec::new(),
+            supplement: Supplement::default(),
         }
+    }
+
+    /// What operators are told. `None` without a start offset.
+    #[must_use]
+    pub fn summary(&self) -> Option<ShareSummary> {
+        let losses = self.supplement.losses;
+        Some(ShareSummary {
+            first_unfinished: self.first_unfinished()?,
+            waiting: self.supplement.waiting,
+            earliest_ms: Some(self.supplement.earliest_ms).filter(|_| self.supplement.waiting > 0),
+            given_up: losses.given_up,
+            expired: losses.expired,
+            last_loss_ms: Some(losses.at_ms).filter(|it| *it > 0),
+        })
+    }
+
+    /// The answer to a summary. It has only the ranges that lead from waiting records to [`Self::first_unfinished`].
+    pub(super) fn abridged(&self) -> Self {
+        let first = (self.first_unfinished()).filter(|_| !self.supplement.stretches.is_empty());
+        let leading = self.ranges.iter().take_while(|it| Some(it.end) <= first);
+        Self {
+            ranges: leading.copied().collect(),
+            supplement: self.supplement.clone(),
+            ..*self
+        }
+    }
+
+    /// The first offset that is neither finished nor waiting for its time. The log may not have it yet.
+    #[must_use]
+    pub fn first_unfinished(&self) -> Option<Offset> {
+        let mut first = self.start_offset?;
+        for range in &self.ranges {
+            if range.first > first || !range.state.is_finished() {
+                break;
+            }
+            first = range.end;
+        }
+        Some(first)
     }
 }

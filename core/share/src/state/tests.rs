@@ -52,6 +52,7 @@ const fn range(first: i64, end: i64, state: DeliveryState, delivery_count: i16) 
         end: Offset(end),
         state,
         delivery_count,
+        backoff_until_ms: None,
     }
 }
 
@@ -60,6 +61,7 @@ fn initialize(epoch: i32, start: i64) -> StateOp {
         state_epoch: StateEpoch(epoch),
         start_offset: Some(Offset(start)),
         ranges: Vec::new(),
+        supplement: Supplement::default(),
     }
 }
 
@@ -81,6 +83,7 @@ fn changes(leader_epoch: i32, start: i64, ranges: &[StoredRange]) -> StateWrite 
         start_offset: Offset(start),
         ranges: ranges.to_vec(),
         whole: false,
+        supplement: Supplement::default(),
     }
 }
 
@@ -310,16 +313,64 @@ fn a_snapshot_has_kafkas_fields_and_a_damaged_one_changes_nothing() {
     assert_eq!(bench.state(), before);
 }
 
+fn waiting() -> Supplement {
+    let (span, cursor_ms) = (Offset(6)..Offset(8), 10);
+    let cancelled = Cancelled {
+        span: Offset(7)..Offset(8),
+        latest_ms: 30,
+    };
+    Supplement {
+        stretches: vec![Stretch { span, cursor_ms }],
+        waiting: 1,
+        earliest_ms: 20,
+        cancelled: vec![cancelled],
+        counts_cancelled: true,
+        losses: Losses::default(),
+    }
+}
+
+#[test]
+fn a_summary_counts_more_finished_offsets_than_kafkas_field_can() {
+    let mut bench = Bench::led();
+    let write = StateWrite {
+        supplement: waiting(),
+        ..changes(3, 6, &[range(6, 1 << 32, Acknowledged, 0)])
+    };
+    bench.ask(2, StateOp::Write(write)).unwrap();
+    let summary = bench.ask(0, StateOp::Summary);
+    let body = StateApi::Summary.encode_response(
+        1,
+        &vec![(TOPIC.id, vec![(PartitionIndex(0), summary)])],
+        true,
+    );
+    let found = StateApi::Summary
+        .decode_response(&mut Reader::new(&body, true))
+        .unwrap();
+    let [Ok(StateResponse::State(state))] = &found[..] else {
+        panic!("{found:?}");
+    };
+    assert_eq!(
+        (state.finished, &state.supplement),
+        ((1 << 32) - 6, &waiting())
+    );
+}
+
 #[test]
 fn requests_and_answers_arrive_as_they_were_sent() {
-    let ranges = vec![range(6, 8, Archived, 2)];
+    let backing_off = StoredRange {
+        backoff_until_ms: Some(7),
+        ..range(8, 9, Available, 1)
+    };
+    let ranges = vec![range(6, 8, Archived, 2), backing_off];
     let restore = StateOp::Initialize {
         state_epoch: StateEpoch(1),
         start_offset: Some(Offset(5)),
         ranges: ranges.clone(),
+        supplement: waiting(),
     };
     let whole = StateOp::Write(StateWrite {
         whole: true,
+        supplement: waiting(),
         ..changes(3, 4, &ranges)
     });
     let mut bench = Bench::default();

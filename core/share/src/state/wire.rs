@@ -1,7 +1,7 @@
 //! The bodies of Kafka's five APIs for the state of share groups (83 to 87), as requests and as responses.
 //!
-//! All have one shape: a list of topics, each with a list of partitions. What Kafka has no field for is in the tagged field
-//! 10000 of a partition.
+//! All have one shape: a list of topics, each with a list of partitions. What Kafka has no field for is in the tagged fields
+//! 10000 and 10001 of a partition.
 
 use std::sync::Arc;
 
@@ -9,12 +9,17 @@ use bytes::{Bytes, BytesMut};
 use chronik_model::codec::wire::{Reader, WireError, Writer};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
-use super::ranges::{count_finished, read_ranges, write_ranges};
+use super::Supplement;
+use super::ranges::{count_finished, read_progress, read_ranges, write_progress, write_ranges};
 use super::record::offset_or_none;
 use super::request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};
 use super::stored::{ShareKey, StateEpoch, StoredState};
 
 const OWN_TAG: u32 = 10_000;
+/// Of a write, and of the answer to a read or a summary: a supplement that is not empty. An answer has ranges before it.
+pub const SUPPLEMENT_TAG: u32 = 10_001;
+/// Of the answer to a summary: the number of finished offsets, if it is too large for Kafka's field.
+const FINISHED_TAG: u32 = 10_002;
 /// Most topics and partitions of one message together. Each takes much more memory than it needs bytes on the wire.
 const MAX_ENTRIES: usize = 50_000;
 
@@ -92,6 +97,7 @@ impl StateApi {
             let (mut op, mut sequence) = (self.read_op(version, it)?, 0);
             it.visit_tags(|tag, mut it| match tag {
                 OWN_TAG => read_own_tag(&mut it, &mut op, &mut sequence),
+                SUPPLEMENT_TAG => read_supplement(&mut it, &mut op),
                 _ => Ok(()),
             })?;
             let group = Arc::clone(&group);
@@ -107,6 +113,7 @@ impl StateApi {
                 state_epoch: StateEpoch(it.i32()?),
                 start_offset: offset_or_none(it.i64()?),
                 ranges: Vec::new(),
+                supplement: Supplement::default(),
             },
             Self::Read => StateOp::Read {
                 leader_epoch: LeaderEpoch(it.i32()?),
@@ -127,6 +134,7 @@ impl StateApi {
                     start_offset,
                     ranges,
                     whole: false,
+                    supplement: Supplement::default(),
                 })
             }
             Self::Delete => StateOp::Delete {
@@ -181,24 +189,38 @@ impl StateApi {
             Self::Read => {
                 out.i32(state.state_epoch.0);
                 out.i64(start_offset);
-                write_ranges(out, &state.ranges);
-                if is_numbered {
-                    return write_own_tag(out, |out| {
-                        out.i32(state.leader_epoch.0);
-                        out.i32(state.written_epoch.0);
-                    });
-                }
+                // A reader that does not know the supplement would take waiting records for finished ones.
+                let has_waiting = !state.supplement.stretches.is_empty();
+                write_ranges(out, if has_waiting { &[] } else { &state.ranges });
             }
             Self::Summary => {
                 out.i32(state.state_epoch.0);
                 out.i32(state.leader_epoch.0);
                 out.i64(start_offset);
                 if version >= 1 {
-                    out.i32(state.start_offset.map_or(-1, |_| state.finished));
+                    let finished = i32::try_from(state.finished).unwrap_or(i32::MAX);
+                    out.i32(state.start_offset.map_or(-1, |_| finished));
                 }
             }
         }
-        out.tag_count(0);
+        let has_epochs = self == Self::Read && is_numbered;
+        let has_supplement = !state.supplement.is_empty();
+        let has_count = self == Self::Summary && i32::try_from(state.finished).is_err();
+        out.tag_count(u32::from(has_epochs) + u32::from(has_supplement) + u32::from(has_count));
+        if has_epochs {
+            out.tag(OWN_TAG, |out| {
+                out.i32(state.leader_epoch.0);
+                out.i32(state.written_epoch.0);
+            });
+        }
+        if has_supplement {
+            out.tag(SUPPLEMENT_TAG, |out| {
+                write_progress(out, &state.ranges, &state.supplement)
+            });
+        }
+        if has_count {
+            out.tag(FINISHED_TAG, |out| out.i64(state.finished));
+        }
     }
 
     /// Reads the body of a response of the newest version: one result for each partition, in their order.
@@ -215,32 +237,40 @@ impl StateApi {
         let mut error = ErrorCode::from_code(it.i16()?).unwrap_or(ErrorCode::UnknownServerError);
         it.nullable_string()?;
         let mut state = StoredState::absent();
+        let mut progress = Some(Default::default());
         match self {
             Self::Initialize | Self::Write | Self::Delete => {}
             Self::Read => {
                 state.state_epoch = StateEpoch(it.i32()?);
                 state.start_offset = offset_or_none(it.i64()?);
-                match read_ranges(it)? {
-                    Some(ranges) if ranges.is_sorted_by(|a, b| a.end <= b.first) => {
-                        (state.finished, state.ranges) = (count_finished(&ranges), ranges);
-                    }
-                    Some(_) | None => error = ErrorCode::CorruptMessage,
-                }
+                progress = read_ranges(it)?.map(|ranges| (ranges, Supplement::default()));
             }
             Self::Summary => {
                 state.state_epoch = StateEpoch(it.i32()?);
                 state.leader_epoch = LeaderEpoch(it.i32()?);
                 state.start_offset = offset_or_none(it.i64()?);
-                state.finished = it.i32()?.max(0);
+                state.finished = it.i32()?.max(0).into();
             }
         }
         it.visit_tags(|tag, mut it| {
-            if tag == OWN_TAG {
-                state.leader_epoch = LeaderEpoch(it.i32()?);
-                state.written_epoch = LeaderEpoch(it.i32()?);
+            match tag {
+                OWN_TAG => {
+                    state.leader_epoch = LeaderEpoch(it.i32()?);
+                    state.written_epoch = LeaderEpoch(it.i32()?);
+                }
+                SUPPLEMENT_TAG => progress = read_progress(&mut it)?,
+                FINISHED_TAG => state.finished = it.i64()?.max(0),
+                _ => {}
             }
             Ok(())
         })?;
+        match progress.filter(|it| it.0.is_sorted_by(|a, b| a.end <= b.first)) {
+            Some(progress) => (state.ranges, state.supplement) = progress,
+            None => error = ErrorCode::CorruptMessage,
+        }
+        if self == Self::Read {
+            state.finished = count_finished(&state.ranges);
+        }
         Ok(match self {
             _ if !error.is_none() => Err(error),
             Self::Read | Self::Summary => Ok(StateResponse::State(state)),
@@ -272,10 +302,11 @@ fn write_op(request: &StateRequest, out: &mut Writer<'_>) {
             state_epoch,
             start_offset,
             ranges,
+            supplement,
         } => {
             out.i32(state_epoch.0);
             out.i64(start_offset.map_or(-1, |start| start.0));
-            write_own_tag(out, |out| write_ranges(out, ranges));
+            write_own_tag(out, |out| write_progress(out, ranges, supplement));
         }
         StateOp::Read { leader_epoch } => {
             out.i32(leader_epoch.0);
@@ -287,10 +318,15 @@ fn write_op(request: &StateRequest, out: &mut Writer<'_>) {
             out.i64(write.start_offset.0);
             out.i32(-1);
             write_ranges(out, &write.ranges);
-            write_own_tag(out, |out| {
+            let has_supplement = !write.supplement.is_empty();
+            out.tag_count(1 + u32::from(has_supplement));
+            out.tag(OWN_TAG, |out| {
                 out.i64(request.sequence);
                 out.i8(write.whole.into());
             });
+            if has_supplement {
+                out.tag(SUPPLEMENT_TAG, |out| write.supplement.write(out));
+            }
         }
         StateOp::Delete { state_epoch } => write_own_tag(out, |out| out.i32(state_epoch.0)),
         StateOp::Summary => {
@@ -311,14 +347,26 @@ fn read_own_tag(
     sequence: &mut i64,
 ) -> Result<(), WireError> {
     match op {
-        Some(StateOp::Initialize { ranges, .. }) => match read_ranges(it)? {
-            Some(found) => *ranges = found,
+        Some(StateOp::Initialize {
+            ranges, supplement, ..
+        }) => match read_progress(it)? {
+            Some(found) => (*ranges, *supplement) = found,
             None => *op = None,
         },
         Some(StateOp::Read { .. }) => *sequence = it.i64()?.max(0),
         Some(StateOp::Write(write)) => (*sequence, write.whole) = (it.i64()?.max(0), it.i8()? != 0),
         Some(StateOp::Delete { state_epoch }) => *state_epoch = StateEpoch(it.i32()?),
         Some(StateOp::Summary) | None => {}
+    }
+    Ok(())
+}
+
+fn read_supplement(it: &mut Reader<'_>, op: &mut Option<StateOp>) -> Result<(), WireError> {
+    if let Some(StateOp::Write(write)) = op {
+        match Supplement::read(it)? {
+            Some(found) => write.supplement = found,
+            None => *op = None,
+        }
     }
     Ok(())
 }

@@ -307,6 +307,10 @@ export interface GroupDetail extends Group, Figures<Lag> {
     held?: number;
     delayed?: number;
     expired?: number;
+    given_up?: number;
+    waiting?: number;
+    next_due_ms?: number | null;
+    blocked?: number;
     dead_letter_error?: string | null;
   }[];
   record_ranges: number;
@@ -321,6 +325,10 @@ export interface GroupDetail extends Group, Figures<Lag> {
     member: string | null;
     client_id: string | null;
   }[];
+}
+
+export interface Redriven extends Done {
+  items: { topic: string; partition: number; originals: number; copies: number; missing: number }[];
 }
 
 export interface Client extends Record<"instance" | "client_id" | "software" | "version" | "principal" | "host", string> {

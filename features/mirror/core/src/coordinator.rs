@@ -37,6 +37,7 @@ pub use self::rules::Rules;
 pub use self::settings::INHERITED_KEYS;
 pub use self::state::{Kind, Order, Outcome, Promotion, State, Step};
 use crate::document::Document;
+use crate::groups::shares::{self, Copied, ListedShares};
 use crate::period::stretched_for;
 use crate::runtime::{Cluster, Failure, Handle, Target};
 
@@ -80,6 +81,15 @@ pub(crate) async fn run(handle: Handle, name: String) {
         transactions: Rc::default(),
         handle: handle.clone(),
     };
+    let listed = ListedShares::default();
+    let (to_copy, copied) = (Rc::clone(&listed), RefCell::<Copied>::default());
+    let copy_shares = async move |it: &MirrorCoordinator| {
+        let groups = it.handle.until(|| to_copy.take()).await;
+        let mut known = copied.take();
+        let notes = shares::follow((&it.source, &it.here), &it.name, &groups, &mut known).await;
+        copied.replace(known);
+        Ok(notes?)
+    };
     let _tasks = [
         mirror.repeat("topics", topics::PERIOD, topics::follow),
         mirror.repeat("settings", settings::PERIOD, settings::follow),
@@ -87,8 +97,9 @@ pub(crate) async fn run(handle: Handle, name: String) {
         mirror.repeat("tails", tails::PERIOD, tails::cut),
         mirror.repeat("fences", fence::PERIOD, fence::sweep),
         mirror.repeat("watch", watch::PERIOD, watch::look),
+        mirror.repeat("shares", SHARES_PAUSE, copy_shares),
         handle.spawn(write_back::run(mirror.fork())),
-        handle.spawn(crate::groups::follow(handle.clone(), name)),
+        handle.spawn(crate::groups::follow(handle.clone(), name, listed)),
     ];
     orders::run(mirror).await;
 }
@@ -299,6 +310,8 @@ fn listed<T: AsRef<str>>(names: &[T]) -> String {
     }
 }
 
+/// After it, a pass over share groups waits for the next list of the source's groups.
+const SHARES_PAUSE: Duration = Duration::from_millis(500);
 const MAX_CONFLICTS: usize = 10;
 const MAX_LINES: usize = 50;
 const MAX_LINE_BYTES: usize = 500;

@@ -1,11 +1,13 @@
 //! The groups of a mirror: what its mirror coordinator reads at the source, and hands to the coordinators here.
 //!
-//! - [`follow`] holds the source's groups, keeps their offsets up to date, and opens a group that has moved.
+//! - `follow` holds the source's groups, keeps their offsets up to date, and opens a group that has moved.
+//! - `shares` copies the settings and the state of share groups.
 //! - [`readers`], [`committed`], [`prepare`] and [`finish`] are steps of a promotion, or of the way back.
 //! - [`list`] is for the status.
 
 mod follower;
 pub(crate) mod here;
+pub(crate) mod shares;
 pub(crate) mod source;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +16,7 @@ use chronik_model::mirror::Phase;
 use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Standing, Warrant};
 
-pub use self::follower::follow;
+pub(crate) use self::follower::follow;
 pub use self::here::list;
 use crate::document::Document;
 use crate::runtime::{Cluster, Failure, Handle};
@@ -94,10 +96,10 @@ pub async fn prepare(source: &Cluster, here: &Cluster, name: &str) -> Result<(),
     Ok(())
 }
 
-/// Stores the last offsets of these topics. It opens no group, and may be repeated.
+/// Stores the last offsets of these topics, and the last state of their share groups. It opens no group, and may be repeated.
 ///
 /// The topics must be sealed and wholly copied. The entry that sealed them must have given the mirror a new version: then
-/// no copy of [`follow`] can come behind this one.
+/// no copy of `follow` can come behind this one.
 ///
 /// # Errors
 /// What is in the way, such as an open transaction.
@@ -134,7 +136,12 @@ pub async fn finish(
     }
     let answers = here::store(here, &scope, copies).await;
     let mut answers = answers.into_values();
-    answers.try_for_each(|it| it.map(drop))
+    answers.try_for_each(|it| it.map(drop))?;
+    let sharing = source::share_groups(&listed, &scope);
+    for note in shares::finish((source, here), &scope, &sharing).await? {
+        handle.warn(format!("mirror {name}: {note}"));
+    }
+    Ok(())
 }
 
 impl Scope {

@@ -5,6 +5,7 @@
 //! - [`document`] is what the metadata holds of a mirror.
 //! - [`groups`] brings groups, and [`transactions`] transactional ids.
 //! - [`runtime`] is the machine that runs the mirrors of one node, as a Kafka client of both clusters.
+//! - [`share_state`] is the progress of a share group, which backups carry too.
 //! - [`verify`] compares a partition with its copy.
 //!
 //! **Invariant**: all progress is in the logs and the metadata, so a node's death loses none.
@@ -24,6 +25,7 @@ pub mod period;
 pub mod progress;
 mod reads;
 pub mod runtime;
+pub mod share_state;
 pub mod transactions;
 pub mod verify;
 mod work;

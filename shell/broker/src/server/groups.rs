@@ -45,7 +45,8 @@ impl GroupStats for Groups {
         let shares = self.gather(|shard, at: &mut ShareCursor| shard.share_status(at, STEP));
         let committed = groups.iter().flat_map(|it| &it.offsets);
         let committed = committed.filter_map(|it| Some((partition_of(&view, it)?, it.offset)));
-        let starts = (shares.iter()).filter_map(|it| Some((it.partition, it.start_offset?)));
+        let started = shares.iter().filter(|it| it.start_offset.is_some());
+        let starts = started.map(|it| (it.partition, it.summary.first_unfinished));
         let positions = committed.chain(starts).into_btree();
         let logs = Logs {
             view: &view,
@@ -80,7 +81,10 @@ impl Logs<'_> {
     fn sample(&self, group: GroupStatus) -> GroupSample {
         let offsets = group.offsets.into_iter().filter_map(|committed| {
             Some(GroupOffset {
-                lag: self.lag((partition_of(self.view, &committed)?, committed.offset), 0),
+                lag: (self.ahead)
+                    .get(&(partition_of(self.view, &committed)?, committed.offset))
+                    .map(|it| self.lag(it.records, it.since_ms)),
+                share: None,
                 topic: committed.topic,
                 partition: committed.partition,
                 offset: committed.offset.0,
@@ -107,8 +111,11 @@ impl Logs<'_> {
         shares.sort_unstable_by_key(|it| it.partition);
         let by_id = groups.into_iter().map(|it| (Arc::clone(&it.group), it));
         let mut by_id: BTreeMap<Arc<str>, GroupSample> = by_id.into_btree();
+        let mut delays = BTreeMap::new();
         for share in shares {
-            let Some(offset) = self.share_offset(&share) else {
+            let delay_ms = (delays.entry(Arc::clone(&share.group_id)))
+                .or_insert_with_key(|id| self.view.share_config(id).delay_ms);
+            let Some(offset) = self.share_offset(&share, *delay_ms) else {
                 continue;
             };
             let group = by_id
@@ -128,28 +135,38 @@ impl Logs<'_> {
         by_id.into_values().collect()
     }
 
-    fn share_offset(&self, share: &ShareStatus) -> Option<GroupOffset> {
+    fn share_offset(&self, share: &ShareStatus, delay_ms: Option<i64>) -> Option<GroupOffset> {
         let (partition, start) = (share.partition, share.start_offset?);
         let topic = self.view.image.topic(partition.topic_id)?;
         Some(GroupOffset {
             topic: topic.name.as_str().into(),
             partition: partition.partition.0,
             offset: start.0,
-            lag: self.lag((partition, start), share.finished),
+            lag: self.share_lag(share, delay_ms),
+            share: Some(Box::new(share.summary)),
         })
     }
 
-    /// The group has `finished` so many of the records that are ahead.
-    fn lag(&self, position: Position, finished: u64) -> Option<GroupLag> {
-        let ahead = self.ahead.get(&position)?;
-        let records = ahead.records.saturating_sub(finished);
-        let since_ms = ahead.since_ms.filter(|_| records > 0);
+    /// Its time counts from when the first unfinished record, or the next waiting one, became due.
+    fn share_lag(&self, share: &ShareStatus, delay_ms: Option<i64>) -> Option<GroupLag> {
+        let ahead = (self.ahead).get(&(share.partition, share.summary.first_unfinished))?;
+        let records = ahead.records.saturating_sub(share.finished);
+        let written_ms = ahead.since_ms.filter(|_| records > 0);
+        let since_ms = written_ms.map(|it| it.saturating_add(delay_ms.unwrap_or(0)));
+        Some(match share.summary.due_since_ms(delay_ms, self.now_ms) {
+            Some(due_ms) => self.lag(records.max(1), Some(since_ms.unwrap_or(due_ms).min(due_ms))),
+            None => self.lag(records, since_ms),
+        })
+    }
+
+    fn lag(&self, records: u64, since_ms: Option<i64>) -> GroupLag {
+        let since_ms = since_ms.filter(|_| records > 0);
         let ms = since_ms.map_or(0, |since| self.now_ms.saturating_sub(since));
-        Some(GroupLag {
+        GroupLag {
             records,
             ms: u64::try_from(ms).unwrap_or(0),
             since_ms,
-        })
+        }
     }
 }
 

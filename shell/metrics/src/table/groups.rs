@@ -16,6 +16,30 @@ pub(super) const GROUPS: &[Family] = &[
         |s, out| s.groups.topic_lag_seconds(out),
     ),
     gauges(
+        "chronik_group_topic_waiting_records",
+        "Records that wait for their time in a share group with a delay. They are no lag",
+        &["group", "topic"],
+        |s, out| s.groups.topic_waiting(out),
+    ),
+    gauges(
+        "chronik_group_topic_given_up_records",
+        "Records that a share group has given up without a dead letter, since its offsets were last set",
+        &["group", "topic"],
+        |s, out| s.groups.topic_given_up(out),
+    ),
+    gauges(
+        "chronik_group_topic_expired_records",
+        "Records that were deleted before a share group had finished them, since its offsets were last set",
+        &["group", "topic"],
+        |s, out| s.groups.topic_expired(out),
+    ),
+    gauges(
+        "chronik_group_topic_last_loss_timestamp_seconds",
+        "When a record of a share group was last given up or has expired, in seconds since 1970",
+        &["group", "topic"],
+        |s, out| s.groups.topic_last_loss(out),
+    ),
+    gauges(
         "chronik_group_lag_records",
         "Lag of a group in a partition, in records",
         &["group", "topic", "partition"],

@@ -78,6 +78,8 @@ excuses! {
         "A share group finishes the records that a leader's log start has passed, and passes over their acknowledgements.",
     ResetOffsets "reset-offsets":
         "A share group delivers records again from the offset to which it was reset, and after its offsets were deleted. A change without a clear answer may be made at any later time.",
+    ClockAhead "clock-ahead":
+        "The end of a back-off is stored as a time of day. It comes early by as much as a leader's clock is ahead of the one that stored it.",
     UnseenAttempts "unseen-attempts":
         "Each ShareFetch whose answer was lost may have used up one attempt of a record.",
     LaggingMetadata "lagging-metadata":

@@ -102,13 +102,20 @@ impl Judge {
         verdict
     }
 
-    /// Tells the checker of share groups where the logs of leaders begin and end.
+    /// Tells the checker of share groups where logs begin and end, and which clock and settings their leaders have.
     fn show_shares(&mut self, step: &ShardStep<'_>) {
-        let store = step.machine.store();
+        let (store, shard) = (step.machine.store(), (step.broker, step.shard));
+        let shares = &mut self.checker.shares;
+        if let Some(view) = step.new_view {
+            shares.learns(shard, view);
+        }
         for slot in store.slots() {
             if let Some((log, end)) = store.log(slot).zip(step.machine.high_watermark(slot)) {
-                let span = (log.log_start.0, end.0);
-                (self.checker.shares).sees(step.now, log.partition.into(), span);
+                let place = log.partition.into();
+                shares.sees(step.now, place, (log.log_start.0, end.0));
+                if step.machine.leader_epoch(slot).is_some() {
+                    shares.leads(step.now, place, shard, step.wall_ms);
+                }
             }
         }
     }

@@ -71,6 +71,14 @@ pub enum Rule {
     Unfinished,
     /// No fetch waits while a record is available to it.
     IdleFetch,
+    /// A share group with a delay gets no record before its time.
+    Early,
+    /// A record that has failed waits for its back-off.
+    ShortBackoff,
+    /// With order by key, one record of a key is held at a time.
+    KeyOverlap,
+    /// With order by key, no record is delivered after a later one of its key.
+    KeyOrder,
     /// A task of a streams group is active once, and in a process once.
     TaskTwice,
     /// Exactly those get in who know a password of now.
@@ -141,7 +149,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 65] = [
+    pub const ALL: [Self; 69] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -174,6 +182,10 @@ impl Rule {
         Self::WrongCount,
         Self::Unfinished,
         Self::IdleFetch,
+        Self::Early,
+        Self::ShortBackoff,
+        Self::KeyOverlap,
+        Self::KeyOrder,
         Self::TaskTwice,
         Self::Login,
         Self::Rights,
@@ -353,8 +365,8 @@ impl Rule {
             ),
             Self::Redelivered => (
                 "finished record delivered",
-                "A record whose accept or reject was confirmed is not delivered again, by any leader, \
-                 unless the group's offsets are reset.",
+                "A record whose accept, reject or cancellation was confirmed is not delivered again, by \
+                 any leader, unless the group's offsets are reset.",
             ),
             Self::LentTwice => (
                 "lent twice",
@@ -371,12 +383,31 @@ impl Rule {
             ),
             Self::Unfinished => (
                 "skipped by a share group",
-                "Every committed record is in the end accepted, rejected, exhausted or expired. The \
-                 rejected and the exhausted ones are the dead letters, if the group has those.",
+                "Every committed record is in the end accepted, rejected, exhausted, cancelled or \
+                 expired. The rejected and the exhausted ones are the dead letters, if the group has those.",
             ),
             Self::IdleFetch => (
                 "idle fetch",
                 "A fetch of a share group does not wait while a record is available to it.",
+            ),
+            Self::Early => (
+                "early job",
+                "A record is not delivered before its timestamp plus the group's delay, by the clock of \
+                 a leader that has had it.",
+            ),
+            Self::ShortBackoff => (
+                "short back-off",
+                "A record that was released, or whose lock ran out, is not delivered before its \
+                 back-off ends. A confirmed release binds every leader.",
+            ),
+            Self::KeyOverlap => (
+                "key held twice",
+                "With order by key, a leader lends no record while a member holds another of its key.",
+            ),
+            Self::KeyOrder => (
+                "key out of order",
+                "With order by key, no leader delivers a record after a later one of its key, unless \
+                 it was not due then.",
             ),
             Self::Login => (
                 "wrong login",

@@ -3,6 +3,7 @@
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::*;
 use chronik_protocol::own::restore::RestoreResponse;
+use chronik_protocol::own::shares::Field;
 use chronik_protocol::own::{OwnRequest, OwnResponse};
 use chronik_protocol::{ApiKey, share, streams};
 
@@ -112,6 +113,16 @@ impl Request for OwnRequest<{ ApiKey::Restore.code() }> {
 
     fn codes(reply: &OwnResponse) -> Vec<i16> {
         Vec::from_iter(RestoreResponse::decode(&reply.0).map(|it| it.error_code))
+    }
+}
+
+impl Request for OwnRequest<{ ApiKey::CancelRecords.code() }> {
+    type Reply = OwnResponse;
+    const API: ApiKey = ApiKey::CancelRecords;
+
+    fn codes(reply: &OwnResponse) -> Vec<i16> {
+        let error: ErrorCode = Field::decode(&reply.0).expect("a broker has written it");
+        vec![error.code()]
     }
 }
 

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use super::dice::Dice;
 use super::group::FIRST_WITHOUT_MEMBERS;
-use crate::history::{Cleanup, Safety};
+use crate::history::{Cleanup, JobSettings, Safety};
 use crate::run::TierSetup;
 
 /// What a topic is for.
@@ -40,6 +40,8 @@ pub(crate) struct TopicPlan {
     pub(crate) cut: bool,
     /// Whether it gets more partitions.
     pub(crate) grows: bool,
+    /// What the share groups that read it have. Its records get timestamps and keys to match.
+    pub(crate) jobs: JobSettings,
     /// What it is made with.
     pub(crate) configs: Vec<(&'static str, String)>,
 }
@@ -95,6 +97,16 @@ impl Topics {
             if index != 1 {
                 plan.configs.extend_from_slice(&tiering.configs);
             }
+        }
+        Self(plans.into())
+    }
+
+    /// The same topics, of which these are read by a share group with these settings.
+    pub(crate) fn with_jobs(&self, names: &[&str], jobs: JobSettings) -> Self {
+        let mut plans = self.0.to_vec();
+        for plan in plans.iter_mut().filter(|it| names.contains(&it.name)) {
+            plan.jobs.delay_ms = plan.jobs.delay_ms.or(jobs.delay_ms);
+            plan.jobs.is_ordered |= jobs.is_ordered;
         }
         Self(plans.into())
     }
@@ -158,6 +170,7 @@ fn plain(
         cleanup: Cleanup::Never,
         cut: false,
         grows: false,
+        jobs: JobSettings::default(),
         configs,
     }
 }

@@ -6,7 +6,7 @@ use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 
 use super::dice::Dice;
 use crate::actor::ActorId;
-use crate::history::Value;
+use crate::history::{JobSettings, Value};
 
 /// How the batches of one producer look.
 #[derive(Debug, Clone, Copy)]
@@ -21,6 +21,8 @@ pub(crate) struct BatchStyle {
     pub(crate) headers_percent: u64,
     /// Of a hundred batches, those with keys; all where the topic wants them.
     pub(crate) keys_percent: u64,
+    /// What the share groups that read them ask for.
+    pub(crate) jobs: JobSettings,
 }
 
 impl BatchStyle {
@@ -38,6 +40,7 @@ impl BatchStyle {
             value_bytes: dice.pick(&[SMALLEST, 40, 200]),
             headers_percent: dice.pick(&[0, 0, 30]),
             keys_percent: dice.pick(&[0, 50, 100]),
+            jobs: JobSettings::default(),
         }
     }
 
@@ -57,7 +60,12 @@ impl BatchStyle {
             codec: self.codec,
             ..BatchSpec::default()
         };
-        let has_keys = needs_keys || dice.chance(self.keys_percent);
+        let (keys_percent, last_key) = match self.jobs.is_ordered {
+            true => (90, 4),
+            false => (self.keys_percent, 15),
+        };
+        let has_keys = needs_keys || dice.chance(keys_percent);
+        let times = self.jobs.delay_ms.map(|_| dice.pick(&TIMES));
         let header = Header {
             key: b"h",
             value: Some(b"a header's value"),
@@ -69,11 +77,14 @@ impl BatchStyle {
         for (value, ms) in values.iter().zip(0..) {
             let length = dice.between(SMALLEST, self.value_bytes);
             write_value(*value, length, &mut bytes);
-            let key = [b'k', u8::try_from(dice.between(0, 15)).unwrap_or(0)];
+            let key = [b'k', u8::try_from(dice.between(0, last_key)).unwrap_or(0)];
             keys.extend(has_keys.then_some(key[1]));
             let key = has_keys.then_some(key.as_slice());
+            let timestamp_ms = times.map_or(wall_ms + ms, |(ahead_ms, step_ms)| {
+                (wall_ms + dice.up_to(ahead_ms)) / step_ms * step_ms
+            });
             builder
-                .append(wall_ms + ms, key, Some(&bytes), headers.as_slice())
+                .append(timestamp_ms, key, Some(&bytes), headers.as_slice())
                 .expect("a small record");
         }
         (builder.finish().expect("a small batch").into(), keys)
@@ -148,6 +159,17 @@ fn filling(value: Value) -> u8 {
     low.wrapping_mul(31) ^ value.actor.0.to_le_bytes()[0]
 }
 
+/// The jobs of a batch are up to so many ms ahead, at multiples of so many ms. So many have the same time, and some are past.
+const TIMES: [(i64, i64); 8] = [
+    (0, 1),
+    (0, 1),
+    (300, 1),
+    (2_000, 1),
+    (2_000, 1_000),
+    (5_000, 4_000),
+    (20_000, 1),
+    (1_800_000, 1),
+];
 const NAME_BYTES: usize = 10;
 /// Fewest bytes of a value.
 const SMALLEST: u64 = 16;

@@ -1,5 +1,7 @@
 //! What the members of share groups and their administrator did and saw.
 
+use std::ops::{Range, RangeInclusive};
+
 use chronik_model::{Mono, TopicId};
 
 use super::{End, OpId, Part, Place, Value};
@@ -23,6 +25,10 @@ pub enum ShareFact {
     Resetting(Reset),
     /// That request has ended.
     ResetEnded(End<()>),
+    /// The administrator asks to cancel these offsets of a partition of the group with this number. It asks for one thing at a time.
+    Cancelling(u16, Place, Range<i64>),
+    /// That request has ended.
+    CancelEnded(u16, Place, End<()>),
     /// DescribeShareGroupOffsets gave a start offset.
     Starts {
         /// The group's number.
@@ -74,6 +80,47 @@ pub struct ShareGroup {
     pub has_dead_letters: bool,
     /// `errors.deadletterqueue.copy.record.enable`.
     pub copies_record: bool,
+    /// What it gets once the level allows it. It never has a delay or an order that is missing here.
+    pub jobs: JobSettings,
+}
+
+impl ShareGroup {
+    /// Whether it has a delay at any time.
+    #[must_use]
+    pub const fn has_delay(&self) -> bool {
+        self.jobs.delay_ms.is_some()
+    }
+
+    /// Whether its leaders have to read timestamps or keys.
+    #[must_use]
+    pub const fn is_scanned(&self) -> bool {
+        self.has_delay() || self.jobs.is_ordered
+    }
+
+    /// The back-off after this attempt, in ms. Jitter adds up to a fifth, but nothing to the maximum.
+    #[must_use]
+    pub const fn backoff_after(&self, attempt: i16) -> RangeInclusive<i64> {
+        match attempt {
+            ..=1 => self.backoff_ms..=self.backoff_ms * 6 / 5,
+            2.. => 2 * self.backoff_ms..=2 * self.backoff_ms,
+        }
+    }
+}
+
+/// The settings of a share group that may change during a run.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct JobSettings {
+    /// `None` if timestamps do not matter.
+    pub delay_ms: Option<i64>,
+    /// Whether it has order by key.
+    pub is_ordered: bool,
+}
+
+impl JobSettings {
+    /// The name of the first setting.
+    pub const DELAY: &str = "chronik.share.delay.ms";
+    /// The name of the second.
+    pub const ORDER: &str = "chronik.share.order";
 }
 
 /// A request of a share session.
@@ -149,6 +196,10 @@ pub struct Lent {
     pub value: Option<Value>,
     /// The leader epoch of its batch. With the value, it tells the record from one that was lost at this offset.
     pub epoch: i32,
+    /// In ms since 1970; `None` for a gap.
+    pub timestamp_ms: Option<i64>,
+    /// A hash of its key, if it has one.
+    pub key: Option<u64>,
 }
 
 /// A change or a deletion of a group's offsets.

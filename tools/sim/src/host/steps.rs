@@ -138,6 +138,11 @@ impl Node {
         follow(stage, moment, "shard", &input);
         // The end of the turn wakes the journal: then the commit holds all of the turn's requests.
         let more_follows = matches!(input, ShardInput::Requests(_));
+        let new_view = if let ShardInput::View(view, _) = &input {
+            Some(Arc::clone(view))
+        } else {
+            None
+        };
         let mut out = ShardOutputs::default();
         let machine = &mut self.shards[usize::from(shard)];
         // As the server does it: a turn that leaves nothing to do is not ended.
@@ -150,6 +155,8 @@ impl Node {
             shard,
             machine,
             now: stage.now,
+            wall_ms: moment.now.wall_ms,
+            new_view: new_view.as_deref(),
         });
         let is_far_ahead = moment.now.wall_ms - WALL_START_MS
             > stage.now.0.cast_signed() / 1_000_000 + FAR_AHEAD_MS;

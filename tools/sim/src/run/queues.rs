@@ -6,7 +6,7 @@ use chronik_model::rng::Rng;
 use super::Setup;
 use super::setup::pick;
 use crate::client::streams;
-use crate::history::ShareGroup;
+use crate::history::{JobSettings, ShareGroup};
 use crate::random::{Purpose, Seed};
 
 /// What a run with queues draws beside the rest.
@@ -92,9 +92,13 @@ fn group(rng: &mut Rng, number: u16) -> ShareGroup {
         delivery_limit: pick(rng, limits),
         lock_ms: pick(rng, &[1_000, 1_000, 2_000]),
         most_locks: pick(rng, &[100, 100, 2_000]),
-        backoff_ms: pick(rng, &[0, 0, 30, 100]),
+        backoff_ms: pick(rng, &[0, 0, 30, 100, 700]),
         has_dead_letters,
         copies_record: rng.below(2) == 0,
+        jobs: JobSettings {
+            delay_ms: pick(rng, &[None, None, None, Some(0), Some(0), Some(800)]),
+            is_ordered: rng.below(5) < 2,
+        },
     }
 }
 

@@ -25,6 +25,13 @@ pub(super) fn fact(names: &Names, fact: &ShareFact) -> String {
             (None, _) => format!("deletes group {group}"),
         },
         ShareFact::ResetEnded(end) => format!("its change of the group: {end:?}"),
+        ShareFact::Cancelling(group, place, offsets) => {
+            format!(
+                "cancels {offsets:?} of {} for group {group}",
+                names.place(*place)
+            )
+        }
+        ShareFact::CancelEnded(.., end) => format!("its cancellation: {end:?}"),
         ShareFact::Starts {
             group,
             place,

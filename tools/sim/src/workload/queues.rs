@@ -11,6 +11,13 @@ use crate::history::{ShareGroup, TxnTopic};
 use crate::random::Purpose;
 
 impl Casting<'_> {
+    /// Has producers write jobs to the topics of the groups that have a delay or an order.
+    pub(super) fn plan_jobs(&mut self) {
+        for queue in self.share_groups() {
+            self.topics = self.topics.with_jobs(&queue.topics, queue.group.jobs);
+        }
+    }
+
     /// The members of all groups, and their administrator.
     pub(super) fn of_queues(&mut self) -> Vec<Box<dyn Actor>> {
         let mut actors = self.of_share_groups();

@@ -3,14 +3,11 @@
 use std::collections::BTreeMap;
 
 use chronik_client::{ClientResult, OrRefused, Target, call_coordinator, calls, check};
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, TopicId};
-use chronik_share::state::encode_ranges;
+use chronik_mirror::share_state::{ShareState, set_calls};
+use chronik_model::{ErrorCode, Form, LeaderEpoch, NodeId, TopicId};
 
 use super::Cluster;
-use crate::transfer::state::{SharePartition, ShareRange};
-
-/// Most partitions and ranges of one request together, unless a single partition has more.
-const PARTS_AT_ONCE: usize = 2_000;
+use crate::transfer::state::SharePartition;
 
 /// Partitions of a share group by topic id and index.
 pub(crate) type Positions = BTreeMap<(TopicId, i32), SharePartition>;
@@ -33,12 +30,8 @@ impl Cluster {
                     if partition.start_offset < 0 {
                         check(partition.error_code, None, what)?;
                     }
-                    let position = SharePartition {
-                        topic: topic.topic_name.clone(),
-                        partition: partition.partition_index,
-                        start: partition.start_offset,
-                        ranges: Vec::new(),
-                    };
+                    let (name, index) = (topic.topic_name.clone(), partition.partition_index);
+                    let position = SharePartition::at(name, index, partition.start_offset);
                     found.insert((topic.topic_id, position.partition), position);
                 }
             }
@@ -70,18 +63,12 @@ impl Cluster {
                 if state.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
                     why = "this user lacks ClusterAction on the cluster";
                 }
-                let is_read = state.error_code == 0 && state.start_offset >= 0;
-                let Some(position) = positions.get_mut(&key).filter(|_| is_read) else {
-                    continue;
-                };
-                let ranges = state.state_batches.iter().map(|it| ShareRange {
-                    first: it.first_offset,
-                    end: it.last_offset.saturating_add(1),
-                    state: it.delivery_state,
-                    deliveries: it.delivery_count,
-                });
-                (position.start, position.ranges) = (state.start_offset, ranges.collect());
-                unread.retain(|it| *it != key);
+                if let Some((position, state)) =
+                    positions.get_mut(&key).zip(ShareState::of_answer(&state))
+                {
+                    position.set_state(&state);
+                    unread.retain(|it| *it != key);
+                }
             }
         }
         unread.is_empty().then_some(()).ok_or(why)
@@ -104,18 +91,11 @@ impl Cluster {
     pub fn set_share_state(
         &mut self,
         group: &str,
-        mut partitions: &[SharePartition],
+        partitions: &[SharePartition],
     ) -> ClientResult<()> {
         let what = &format!("restore share group {group}");
-        while !partitions.is_empty() {
-            let mut parts = 0;
-            let fitting = partitions.iter().take_while(|it| {
-                parts += 1 + it.ranges.len();
-                parts <= PARTS_AT_ONCE
-            });
-            let (some, rest) = partitions.split_at(fitting.count().max(1));
-            partitions = rest;
-            let call = calls::alter_share_offsets(group, &Vec::from_iter(some.iter().map(start)));
+        let states = (partitions.iter()).map(|it| (it.topic.as_str(), it.partition, it.state()));
+        for call in set_calls(group, states.collect()) {
             self.with_retries(None, |it| {
                 let errors = call_coordinator(&mut it.client, group, &call, |_| Vec::new())?;
                 errors.into_iter().try_for_each(Err).or_refused(what)
@@ -123,14 +103,11 @@ impl Cluster {
         }
         Ok(())
     }
-}
 
-fn start(it: &SharePartition) -> calls::ShareStart<'_> {
-    let ranges: Vec<_> = it.ranges.iter().filter_map(ShareRange::stored).collect();
-    calls::ShareStart {
-        topic: &it.topic,
-        partition: it.partition,
-        offset: it.start,
-        ranges: (!ranges.is_empty()).then(|| encode_ranges(&ranges)),
+    /// Whether [`Self::set_share_state`] brings waiting and cancelled records and the ends of back-offs.
+    pub fn takes_share_progress(&mut self) -> ClientResult<bool> {
+        let call = calls::feature_level();
+        let level = self.with_retries(None, |it| it.client.call(Target::Any, &call))?;
+        Ok(level >= Some(Form::Tag(91, 10_001).level()))
     }
 }

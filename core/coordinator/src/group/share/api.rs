@@ -117,6 +117,8 @@ pub struct SharePosition {
     pub leader_epoch: LeaderEpoch,
     /// Unfinished offsets below the high watermark, or why the leader has not named that. `None` without a start offset.
     pub lag: Option<Result<i64, ErrorCode>>,
+    /// Its waiting and lost records. The former are not in `lag`, even if they are due.
+    pub summary: chronik_model::ShareSummary,
 }
 
 /// What a group wants from the state coordinator of one partition. It may leave when the group's records are committed.

@@ -1,7 +1,8 @@
 //! The assignor `simple`.
 //!
 //! Topics with the same subscribers are shared out together. Each of their partitions goes to members / partitions of the
-//! subscribers, rounded up. The subscribers get equally many, give or take one. Within that, a member keeps what it has.
+//! subscribers, rounded up, and to at least two: one that is slow or dead must not stop a partition beside an idle one. The
+//! subscribers get equally many, give or take one. Within that, a member keeps what it has.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,7 @@ pub(super) fn assign(pools: &Pools, previous: &[Option<&Target>]) -> Vec<Target>
                 member: *at,
                 previous: *previous.get(*at)?,
                 load: targets.get(*at)?.values().map(BTreeSet::len).sum(),
-                given: Vec::new(),
+                given: BTreeSet::new(),
             })
         });
         let mut seats: Vec<Seat<'_>> = seats.collect();
@@ -48,14 +49,18 @@ struct Seat<'a> {
     previous: Option<&'a Target>,
     /// Partitions that it has from earlier pools.
     load: usize,
-    given: Vec<TopicPartition>,
+    given: BTreeSet<TopicPartition>,
 }
 
-/// How many more members each partition needs. Those that need none are left out.
+/// How many more members each partition needs.
 type Vacancies = BTreeMap<TopicPartition, usize>;
 
 fn share_out(seats: &mut [Seat<'_>], partitions: &[TopicPartition]) {
-    let sharing = seats.len().div_ceil(partitions.len());
+    let sharing = seats
+        .len()
+        .div_ceil(partitions.len())
+        .max(2)
+        .min(seats.len());
     let places = sharing * partitions.len();
     let (least, mut extra) = (places / seats.len(), places % seats.len());
     let mut open: Vacancies = partitions.iter().map(|it| (*it, sharing)).into_btree();
@@ -68,13 +73,34 @@ fn share_out(seats: &mut [Seat<'_>], partitions: &[TopicPartition]) {
             extra -= seat.given.len() - least;
         }
     }
-    for seat in &mut *seats {
-        seat.fill(&mut open, least);
+    for (partition, vacancies) in open {
+        for _ in 0..vacancies {
+            give(seats, partition);
+        }
     }
-    for seat in seats {
-        seat.fill(&mut open, least + 1);
+}
+
+/// Gives a partition one more member, and the member with the fewest partitions one more of them.
+fn give(seats: &mut [Seat<'_>], partition: TopicPartition) {
+    let places = seats.iter().enumerate();
+    let fewest = places
+        .min_by_key(|it| it.1.given.len())
+        .map_or(0, |it| it.0);
+    let (before, rest) = seats.split_at_mut(fewest);
+    let (taker, after) = rest.split_first_mut().expect("a pool has members");
+    if taker.given.insert(partition) {
+        return;
     }
-    assert!(open.is_empty(), "a partition lacks members");
+    // It has that one already. So a member without it takes it, and hands over another.
+    let others = before.iter_mut().chain(after);
+    let others = others.filter(|it| !it.given.contains(&partition));
+    let other = others.max_by_key(|it| it.had(partition));
+    let other = other.expect("no partition needs more members than there are");
+    let spare = other.given.difference(&taker.given).next().copied();
+    let spare = spare.expect("it has at least as many, and lacks one of them");
+    other.given.remove(&spare);
+    other.given.insert(partition);
+    taker.given.insert(spare);
 }
 
 impl Seat<'_> {
@@ -83,34 +109,19 @@ impl Seat<'_> {
         for (topic_id, indexes) in self.previous.into_iter().flatten() {
             for index in indexes {
                 let partition = partition_of(*topic_id, *index);
-                if self.given.len() < most && self.may_take(open, partition) {
-                    self.take(open, partition);
+                if self.given.len() < most
+                    && let Some(left) = open.get_mut(&partition).filter(|it| **it > 0)
+                    && self.given.insert(partition)
+                {
+                    *left -= 1;
                 }
             }
         }
     }
 
-    /// Takes any partitions, until it has `most`.
-    fn fill(&mut self, open: &mut Vacancies, most: usize) {
-        while self.given.len() < most
-            && let Some(partition) = open.keys().copied().find(|it| self.may_take(open, *it))
-        {
-            self.take(open, partition);
-        }
-    }
-
-    /// Where partitions are shared a member gets two at most. So only its last one could be taken twice.
-    fn may_take(&self, open: &Vacancies, partition: TopicPartition) -> bool {
-        open.contains_key(&partition) && self.given.last() != Some(&partition)
-    }
-
-    fn take(&mut self, open: &mut Vacancies, partition: TopicPartition) {
-        let left = open.get_mut(&partition).expect("it is open");
-        *left -= 1;
-        if *left == 0 {
-            open.remove(&partition);
-        }
-        self.given.push(partition);
+    fn had(&self, partition: TopicPartition) -> bool {
+        let indexes = self.previous.and_then(|it| it.get(&partition.topic_id));
+        indexes.is_some_and(|it| it.contains(&partition.partition.0))
     }
 }
 
@@ -140,7 +151,10 @@ mod tests {
             targets = assigned(partitions, &targets);
             for index in (0..).take(partitions) {
                 let readers = targets.iter().filter(|it| it[&TOPIC].contains(&index));
-                assert_eq!(readers.count(), members.div_ceil(partitions));
+                assert_eq!(
+                    readers.count(),
+                    members.div_ceil(partitions).max(members.min(2))
+                );
             }
             let sizes = || targets.iter().map(|it| it[&TOPIC].len());
             assert!(sizes().max().unwrap() - sizes().min().unwrap() <= 1);

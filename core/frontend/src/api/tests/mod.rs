@@ -253,9 +253,9 @@ fn partition_answer(op: PartitionOp) -> PartitionAnswer {
         PartitionOp::Mirror(_) | PartitionOp::Ends | PartitionOp::Registry(_) => {
             PartitionAnswer::Failed(ErrorCode::InvalidRequest)
         }
-        PartitionOp::PreviewRetention(_) | PartitionOp::DescribeShare(..) => {
-            PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower)
-        }
+        PartitionOp::PreviewRetention(_)
+        | PartitionOp::DescribeShare(..)
+        | PartitionOp::CancelShare(_) => PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),
         PartitionOp::WriteMarker(_) => PartitionAnswer::LogEnd(Offset(1)),
         PartitionOp::Size => PartitionAnswer::Size(1000),
         PartitionOp::Producers => PartitionAnswer::Producers(vec![ProducerSummary {

@@ -34,7 +34,7 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         // Read and written by hand.
         ApiKey::Produce | ApiKey::Fetch | ApiKey::Search | ApiKey::Restore | ApiKey::Turn => {}
         ApiKey::Mirror | ApiKey::Handover | ApiKey::Registry | ApiKey::Remote => {}
-        ApiKey::Shares | ApiKey::Clients => {}
+        ApiKey::Shares | ApiKey::Clients | ApiKey::ShareDetails | ApiKey::CancelRecords => {}
         // They need a frontend, which `telemetry` has.
         ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => {}
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {}

@@ -4,7 +4,7 @@
 //! It stands in line for memory before it asks the first shard, and again after a wait, but never once it has records.
 
 use chronik_memory::{Line, Place};
-use chronik_messages::{Acquire, AcquiredPart, ConnectionId, ShardId, ShareRequest};
+use chronik_messages::{Acquire, AcquiredPart, ClusterView, ConnectionId, ShardId, ShareRequest};
 use chronik_model::{Mono, Now, TopicPartition};
 
 use super::asked::Wants;
@@ -13,6 +13,8 @@ use crate::step_context::StepContext;
 
 /// The shortest wait of a fetch whose member holds records.
 const HOLDING_WAIT_MS: i64 = 10;
+/// The longest wait of a fetch that reaches only some of its member's leaders. The next fetch asks the others.
+pub(super) const PARTIAL_WAIT_MS: i64 = 50;
 
 /// A fetch that goes round its shards.
 #[derive(Debug)]
@@ -239,6 +241,14 @@ impl Pending {
             tell_shard(cx, shard, ShareRequest::Cancel(ticket));
         }
     }
+}
+
+/// Whether another node leads a partition of a topic that one of these belongs to.
+pub(super) fn has_other_leaders(view: &ClusterView, partitions: &[TopicPartition]) -> bool {
+    let topics = partitions.chunk_by(|left, right| left.topic_id == right.topic_id);
+    let topics = topics.filter_map(|it| view.image.topic(it.first()?.topic_id));
+    let mut leaders = topics.flat_map(|topic| topic.partitions.iter().filter_map(|it| it.leader));
+    leaders.any(|it| it != view.node_id)
 }
 
 /// Bytes of records that one reply may have.

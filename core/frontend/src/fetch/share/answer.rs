@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use chronik_messages::{
     AcquiredPart, Noted, NotedTraffic, ReplyPiece, ReplyPieces, ShardId, ShardRequest,
 };
+use chronik_model::batch::batches;
 use chronik_model::{ErrorCode, TopicId, TopicPartition};
 use chronik_protocol::messages::encode_response;
 use chronik_protocol::share::{
@@ -87,6 +88,10 @@ impl Answer {
     pub(super) fn take(&mut self, part: AcquiredPart) {
         let entry = self.entry(part.partition);
         assert!(entry.acquired.is_empty(), "a partition lends once");
+        // Java takes what is out of order for gaps, and finishes those records unseen.
+        let are_sorted = (part.acquired).is_sorted_by(|left, right| left.last < right.first);
+        assert!(are_sorted, "acquired ranges rise");
+        debug_assert!(batches_rise(&part.records), "lent batches rise");
         let acquired = part.acquired.iter().map(|it| AcquiredRecords {
             first_offset: it.first.0,
             last_offset: it.last.0,
@@ -204,6 +209,16 @@ impl Pending {
             failed: answer.entries.values().any(|it| !it.error.is_none()),
         });
     }
+}
+
+fn batches_rise(records: &[ReplyPiece]) -> bool {
+    let pieces = records.iter().filter_map(|piece| match piece {
+        ReplyPiece::Memory(bytes) => Some(bytes),
+        ReplyPiece::File(_) => None,
+    });
+    let all = pieces.flat_map(|bytes| batches(bytes).map_while(Result::ok));
+    all.map(|it| it.header().next_offset())
+        .is_sorted_by(|left, right| left < right)
 }
 
 /// Clients show this to the user whose acknowledgement has failed.

@@ -114,7 +114,8 @@ pub(super) fn read(
             max_wait_ms: body.max_wait_ms.max(0).into(),
             max_records: u32::try_from(max_records).unwrap_or(0),
             max_bytes: usize::try_from(body.max_bytes).unwrap_or(0),
-            is_record_limit: body.share_acquire_mode == RECORD_LIMIT,
+            // Version 1 can not ask for it, and a slow member would lock a whole batch.
+            is_record_limit: body.share_acquire_mode == RECORD_LIMIT || request.version == 1,
         },
         acks: acknowledgements(context, &body, answer),
     };

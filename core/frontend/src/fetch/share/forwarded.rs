@@ -17,7 +17,7 @@ use chronik_protocol::{ApiKey, RequestHeader};
 use chronik_share::partition::ShareAcks;
 use chronik_share::session::Stepped;
 
-use super::acquiring::most_bytes;
+use super::acquiring::{PARTIAL_WAIT_MS, most_bytes};
 use super::asked::{Wants, partition};
 use super::{Answer, Asked, Pending, release};
 use crate::Forwarding;
@@ -26,8 +26,6 @@ use crate::api::forward::{ANSWER_MS, Frames, MAX_FETCH_BYTES, Manner, Plan};
 use crate::step_context::StepContext;
 
 const VERSION: i16 = 2;
-/// The longest wait of a fetch that wants fewer records than it has leaders. The next fetch asks those that it leaves out.
-const PARTIAL_WAIT_MS: i64 = 50;
 
 /// What one leader is asked.
 #[derive(Debug, Default)]

@@ -23,13 +23,13 @@ config_keys! { SHARE_GROUPS:
         "Milliseconds before the state of a partition is set up again.";
     "group.share.max.assignment.interval.ms" Int ["15000"] at_least(0), ReadOnly Honoured
         "Largest assignment interval that a share group may set for itself, in milliseconds.";
-    "group.share.max.delivery.count.limit" Int ["10"] between(5, 25), ReadOnly Honoured
+    "group.share.max.delivery.count.limit" Int ["10"] between(5, 25), ClusterWide Honoured
         "Largest delivery limit that a share group may set for itself.";
     "group.share.max.heartbeat.interval.ms" Int ["15000"] at_least(1), ReadOnly Honoured
         "Largest heartbeat interval that a share group may set for itself, in milliseconds.";
-    "group.share.max.partition.max.record.locks" Int ["4000"] between(2000, 10000), ReadOnly Honoured
+    "group.share.max.partition.max.record.locks" Int ["4000"] between(2000, 10000), ClusterWide Honoured
         "Largest number of locked records that a share group may set for itself.";
-    "group.share.max.record.lock.duration.ms" Int ["60000"] between(30000, 3600000), ReadOnly Honoured
+    "group.share.max.record.lock.duration.ms" Int ["60000"] between(30000, 3600000), ClusterWide Honoured
         "Longest lock that a share group may set for itself, in milliseconds.";
     "group.share.max.session.timeout.ms" Int ["60000"] at_least(1), ReadOnly Honoured
         "Largest session timeout that a share group may set for itself, in milliseconds.";

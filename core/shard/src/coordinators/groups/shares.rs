@@ -10,9 +10,9 @@ use bytes::Bytes;
 use chronik_coordinator::{GroupCoordinator, Intention, SharePosition, StateAction, StateOrder};
 use chronik_messages::{Asker, CallKind, OFFSETS_TOPIC, ShardCall};
 use chronik_model::batch::partition_for_group;
-use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, TopicPartition};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, ShareSummary, TopicPartition};
 use chronik_protocol::calls;
-use chronik_share::state::{ShareKey, StateEpoch, StateOp, StateResponse, decode_ranges};
+use chronik_share::state::{ShareKey, StateEpoch, StateOp, StateResponse, decode_progress};
 use chronik_storage::LogSlot;
 
 use crate::ShardOutputs;
@@ -43,7 +43,8 @@ pub(crate) struct Look {
     key: ShareKey,
     number: u64,
     start_offset: Offset,
-    finished: i32,
+    finished: i64,
+    summary: ShareSummary,
     leader_epoch: LeaderEpoch,
 }
 
@@ -157,13 +158,14 @@ impl Coordinators {
         answer: StateAnswer,
     ) {
         if let Ok(StateResponse::State(state)) = answer.result
-            && let Some(start_offset) = state.start_offset
+            && let Some((start_offset, summary)) = state.start_offset.zip(state.summary())
         {
             return self.groups.shared.due.push(Look {
                 key: answer.key,
                 number: answer.token,
                 start_offset,
                 finished: state.finished,
+                summary,
                 leader_epoch: state.leader_epoch,
             });
         }
@@ -171,6 +173,7 @@ impl Coordinators {
             start_offset: None,
             leader_epoch: LeaderEpoch::NONE,
             lag: None,
+            summary: ShareSummary::default(),
         };
         self.tell_position(now, replicas, &answer.key, answer.token, position);
     }
@@ -231,7 +234,8 @@ impl Coordinators {
         let position = SharePosition {
             start_offset: Some(look.start_offset),
             leader_epoch: look.leader_epoch,
-            lag: Some(ahead.map(|it| it.saturating_sub(look.finished.into()).max(0))),
+            lag: Some(ahead.map(|it| it.saturating_sub(look.finished).max(0))),
+            summary: look.summary,
         };
         self.tell_position(now, replicas, &look.key, look.number, position);
     }
@@ -268,12 +272,16 @@ impl Coordinators {
 fn operation(intention: Intention) -> StateOp {
     let state_epoch = StateEpoch(intention.state_epoch);
     match intention.start {
-        Some(start) => StateOp::Initialize {
-            state_epoch,
-            start_offset: start.offset,
+        Some(start) => {
             // No bytes stand for no ranges.
-            ranges: decode_ranges(&start.ranges).unwrap_or_default(),
-        },
+            let (ranges, supplement) = decode_progress(&start.ranges).unwrap_or_default();
+            StateOp::Initialize {
+                state_epoch,
+                start_offset: start.offset,
+                ranges,
+                supplement,
+            }
+        }
         None => StateOp::Delete { state_epoch },
     }
 }

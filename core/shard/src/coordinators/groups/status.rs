@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_coordinator::GroupStatus;
-use chronik_model::{Offset, TopicPartition};
+use chronik_model::{Offset, ShareSummary, TopicPartition};
 use chronik_share::state::ShareKey;
 use chronik_status::lag::Ahead;
 use chronik_storage::LogSlot;
@@ -27,10 +27,12 @@ pub struct ShareStatus {
     pub group_id: Arc<str>,
     /// The partition; it may be gone.
     pub partition: TopicPartition,
-    /// The first unfinished offset; `None` until the group has fetched.
+    /// The first offset that is unfinished or waiting; `None` until the group has fetched.
     pub start_offset: Option<Offset>,
-    /// Finished offsets behind it.
+    /// Finished and waiting offsets behind the first unfinished one.
     pub finished: u64,
+    /// That offset, and the waiting and lost records.
+    pub summary: ShareSummary,
 }
 
 impl Shard {
@@ -74,11 +76,14 @@ impl Shard {
         });
         let found = states.take(most).map(|(slot, (key, state))| {
             cursor.0 = Some((slot, key.clone()));
+            let summary = state.summary().unwrap_or_default();
+            let leading = (state.start_offset).map_or(0, |it| summary.first_unfinished.since(it));
             ShareStatus {
                 group_id: Arc::clone(&key.group),
                 partition: key.partition,
                 start_offset: state.start_offset,
-                finished: u64::try_from(state.finished).unwrap_or(0),
+                finished: u64::try_from(state.finished.saturating_sub(leading)).unwrap_or(0),
+                summary,
             }
         });
         found.collect()

@@ -207,6 +207,7 @@ impl Bench {
             state_epoch: StateEpoch(state_epoch),
             start_offset: start.map(Offset),
             ranges: Vec::new(),
+            supplement: Default::default(),
         });
     }
 

@@ -128,6 +128,7 @@ fn a_leader_warns_if_an_unclean_election_may_have_brought_other_records_back() {
             start_offset: Offset(4),
             ranges: Vec::new(),
             whole: false,
+            supplement: Default::default(),
         }));
         assert_eq!(bench.take("a", 9), [(4, 5, 1)]);
         let is_told = |it: &String| it.contains("may skip records below offset 4");

@@ -119,8 +119,10 @@ impl Run {
             i64::from(config.max_record_locks),
             config.delivery_count_limit,
         );
-        let mut room = locks - self.count(|it| !it.is_finished());
-        let mut most = place(if is_limit { enough } else { locks });
+        let mut room =
+            locks - self.count(|it| !it.is_finished() && !matches!(it, State::Delayed { .. }));
+        let free = locks - self.count(State::is_held);
+        let mut most = place(if is_limit { enough.min(free) } else { free });
         let (mut taken, mut suspects) = (Vec::new(), None);
         for (span, has_records) in &self.log {
             let (mut is_skipped, is_enough) = (false, taken.len() >= place(enough));
@@ -174,7 +176,7 @@ impl Run {
             let entry = &mut self.model[place(offset)];
             let (member, until) = (member.into(), now.plus_ms(50));
             match kind {
-                RELEASE => end_attempt(config, entry, released(config, now, entry.1)),
+                RELEASE => end_attempt(config, entry, backed_off(machine, now, offset, entry.1)),
                 REJECT => give_up(config, entry, DeadCause::Rejected),
                 RENEW => entry.0 = State::Held { member, until },
                 _ => *entry = FINISHED,
@@ -193,9 +195,20 @@ impl Run {
     fn pass(&mut self) {
         let ms = self.draw(40);
         self.story.pass(ms);
-        let is_over = |it: &&mut Entry| it.0.until().is_some_and(|at| at <= self.story.now);
-        for entry in self.model.iter_mut().filter(is_over) {
-            end_attempt(self.story.machine.config(), entry, State::Available);
+        let (machine, now) = (&self.story.machine, self.story.now);
+        for (offset, entry) in (0..).zip(&mut self.model) {
+            match (
+                entry.0.until().is_some_and(|at| at <= now),
+                entry.0.is_held(),
+            ) {
+                (true, true) => end_attempt(
+                    machine.config(),
+                    entry,
+                    backed_off(machine, now, offset, entry.1),
+                ),
+                (true, false) => entry.0 = State::Available,
+                (false, _) => {}
+            }
         }
     }
 
@@ -238,7 +251,7 @@ impl Run {
         let ranges = Vec::from_iter(known.map(|(at, it)| stored(*at, at + 1, it.0, it.1)));
         let config = self.story.machine.config().clone();
         let limit = config.delivery_count_limit;
-        self.story.machine = SharePartition::load(config, self.stored_start, &ranges);
+        self.story.machine = load(config, self.stored_start, &ranges);
         for (state, attempts, peers) in &mut self.model {
             *attempts -= i16::from(state.is_held());
             if state.until().is_some() || *state == State::Available {
@@ -267,7 +280,8 @@ impl Run {
         }
         assert_eq!(found, self.model, "seed {seed}, step {step}");
         let locks = i64::from(machine.config().max_record_locks);
-        assert!(self.count(|it| !it.is_finished()) <= locks);
+        assert!(self.count(State::is_held) <= locks);
+        machine.ranges.check_all();
         let next = self.model.iter().filter_map(|it| it.0.until()).min();
         assert!(next.is_none_or(|at| machine.deadline().is_some_and(|due| due <= at)));
     }
@@ -275,6 +289,26 @@ impl Run {
 
 fn place(offset: i64) -> usize {
     offset.try_into().unwrap()
+}
+
+/// The state after a failed attempt. The machine chooses the jitter.
+fn backed_off(machine: &SharePartition, now: Mono, offset: i64, attempts: i16) -> State {
+    let config = machine.config();
+    let least_ms = config
+        .backoff_max_ms
+        .min(config.backoff_ms << (attempts - 1));
+    let (least, most) = (now.plus_ms(least_ms), now.plus_ms(least_ms + least_ms / 5));
+    let chosen = machine
+        .ranges
+        .from(Offset(offset))
+        .next()
+        .and_then(|it| it.state.until());
+    let until = chosen.unwrap_or(least).clamp(least, most);
+    if least_ms == 0 {
+        State::Available
+    } else {
+        State::Delayed { until }
+    }
 }
 
 fn end_attempt(config: &ShareConfig, entry: &mut Entry, next: State) {

@@ -6,7 +6,7 @@ import { count, duration, NONE, number, ZONE } from "../format";
 import { Action, Card, type Column, Loaded, Missing, Note, Pager, Table, Title } from "../parts";
 import type { Done, GroupDetail, Moves } from "../types";
 import { GroupState } from "./groups";
-import { DeadLetterErrors, Queue } from "./queue";
+import { CancelDialog, DeadLetterErrors, Queue, RedriveDialog } from "./queue";
 
 const TARGETS = {
   earliest: "The oldest record",
@@ -23,7 +23,7 @@ const TASKS: Column<GroupDetail["members"][number]>[] = [
 
 export function GroupPage({ name }: { name: string }) {
   const [start, setStart] = useState(0);
-  const [open, setOpen] = useState<"reset" | "delete">();
+  const [open, setOpen] = useState<"reset" | "cancel" | "redrive" | "delete">();
   const group = usePoll<GroupDetail>(url`groups/${name}?start=${start}`);
 
   function close() {
@@ -45,12 +45,20 @@ export function GroupPage({ name }: { name: string }) {
             <Action kind="primary" onClick={() => setOpen("reset")}>
               Reset offsets
             </Action>
+            {group.data.type === "share" && (
+              <>
+                <Action onClick={() => setOpen("cancel")}>Cancel records</Action>
+                <Action onClick={() => setOpen("redrive")}>Redrive dead letters</Action>
+              </>
+            )}
             <Action onClick={() => setOpen("delete")}>Delete group</Action>
           </>
         )}
       </Title>
       <Loaded polled={group}>{(data) => <Detail group={data} start={start} go={setStart} />}</Loaded>
       {open === "reset" && <ResetDialog name={name} group={group.data} onClose={close} />}
+      {open === "cancel" && <CancelDialog name={name} topics={group.data?.topics ?? []} onClose={close} />}
+      {open === "redrive" && <RedriveDialog name={name} topics={group.data?.topics ?? []} onClose={close} />}
       {open === "delete" && <DeleteDialog kind="group" name={name} warning="Its committed offsets go with it." submit={remove} onClose={close} />}
     </>
   );

@@ -1,9 +1,10 @@
 // The parts of a group's page that only a share group has.
 
-import { url } from "../api";
+import { call, url } from "../api";
+import { Choice, Dialog, Field, type Values } from "../dialog";
 import { count, duration, NONE, number, sentence } from "../format";
 import { Badge, Card, Note, Pager, Table } from "../parts";
-import type { GroupDetail } from "../types";
+import type { Done, GroupDetail, Redriven } from "../types";
 
 const STATES = {
   available: ["plain", "waits for a member"],
@@ -13,6 +14,8 @@ const STATES = {
 } as const;
 
 const time = (ms: number | null | undefined) => duration(ms == null ? ms : ms / 1000);
+
+const until = (ms: number | null | undefined) => (ms == null ? NONE : ms <= Date.now() ? "due" : time(ms - Date.now()));
 
 /** Each reason once. */
 export function DeadLetterErrors({ group }: { group: GroupDetail }) {
@@ -45,6 +48,10 @@ export const Queue = ({ group, start, go }: { group: GroupDetail; start: number;
           ["Held", (it) => number(it.held), "number"],
           ["Delayed", (it) => number(it.delayed), "number"],
           ["Expired", (it) => number(it.expired), "number"],
+          ["Given up", (it) => number(it.given_up), "number"],
+          ["Waiting", (it) => number(it.waiting), "number"],
+          ["Next", (it) => until(it.next_due_ms), "number"],
+          ["Blocked", (it) => number(it.blocked), "number"],
         ]}
       />
       <Pager start={start} total={group.total} go={go} />
@@ -68,3 +75,59 @@ export const Queue = ({ group, start, go }: { group: GroupDetail; start: number;
     </Card>
   </>
 );
+
+interface Change {
+  name: string;
+  topics: string[];
+  onClose: () => void;
+}
+
+export function CancelDialog({ name, topics, onClose }: Change) {
+  const send = (values: Values, query: string) =>
+    call<Done>("POST", url`groups/${name}/cancel` + query, { topic: values("topic"), partition: Number(values("partition")), offsets: values("offsets") });
+  return (
+    <Dialog
+      title={`Cancel records of ${name}`}
+      verb="Cancel these records"
+      preview={{ ask: (values) => send(values, "?dry_run=true"), show: () => <Note tone="warn">The group will never get these records. They stay in the topic.</Note> }}
+      isDangerous={() => true}
+      submit={async (values) => [`Cancelled ${values("offsets")} for ${name}.`, await send(values, "")]}
+      onClose={onClose}
+    >
+      <Choice name="Topic" field="topic" options={topics} />
+      <div class="row even">
+        <Field name="Partition">
+          <input name="partition" type="number" min="0" defaultValue="0" required />
+        </Field>
+        <Field name="Offsets" hint="3, or 3-5">
+          <input name="offsets" autocomplete="off" required />
+        </Field>
+      </div>
+    </Dialog>
+  );
+}
+
+export function RedriveDialog({ name, topics, onClose }: Change) {
+  const send = (values: Values, query: string) => call<Redriven>("POST", url`groups/${name}/redrive` + query, { to: values("to") });
+  const sum = (done: Redriven) => count(done.items.reduce((all, it) => all + it.originals + it.copies, 0), "record");
+  const show = (found: Redriven) => {
+    const missing = found.items.reduce((all, it) => all + it.missing, 0);
+    return (
+      <Note tone={missing ? "warn" : "plain"}>
+        This copies {sum(found)}.{missing > 0 && ` It leaves out ${count(missing, "dead letter")} without a copy, whose originals are gone.`}
+      </Note>
+    );
+  };
+  async function submit(values: Values): Promise<[string, Done]> {
+    const done = await send(values, "");
+    return [`Copied ${sum(done)} to ${values("to")}.`, done];
+  }
+  return (
+    <Dialog title={`Redrive the dead letters of ${name}`} verb="Redrive" preview={{ ask: (values) => send(values, "?dry_run=true"), show }} submit={submit} onClose={onClose}>
+      <p>This takes the dead letters that no earlier redrive has taken. Every group that reads the target gets their records again.</p>
+      <Field name="Target topic">
+        <input name="to" autocomplete="off" spellcheck={false} defaultValue={topics[0]} required />
+      </Field>
+    </Dialog>
+  );
+}

@@ -368,16 +368,18 @@ fn groups_need_a_type_that_moves_and_a_name_without_members() {
     let busy = ("Problem groups", "have members", &["busy"][..]);
     let idle = ("Warning groups", "same name", &["idle"][..]);
     check(change, &[busy, idle]);
-    // Only a backup takes the state of a share group along.
     for (is_whole, expected) in [(true, Level::Problem), (false, Level::Warning)] {
         let mut survey = sound();
-        change(&mut survey);
+        survey.source.groups = Ok(vec![
+            group("novel", "other", Ok(false)),
+            group("queue", "share", Ok(false)),
+        ]);
         (survey.is_by_backup, survey.is_whole) = (false, is_whole);
         let mut found = examine(&survey);
         found.retain(|it| it.message.contains("does not move"));
         assert_eq!(found.len(), 1, "{found:#?}");
         assert_eq!(found[0].level, expected);
-        assert_eq!(found[0].subjects, ["queue"]);
+        assert_eq!(found[0].subjects, ["novel"]);
     }
 }
 

@@ -8,7 +8,7 @@ use chronik_model::config::TopicTiering;
 use super::{Findings, Level, Survey, Topic, Trial, Unseen, size};
 
 /// The types of groups whose progress is their committed offsets.
-const GROUP_KINDS: [&str; 3] = ["classic", "consumer", "streams"];
+const GROUP_KINDS: [&str; 4] = ["classic", "consumer", "share", "streams"];
 /// A move that takes more of a broker's free space, in percent, leaves little for new records.
 const TIGHT_PERCENT: u64 = 80;
 
@@ -120,10 +120,9 @@ pub(super) fn groups(survey: &Survey, found: &mut Findings) -> String {
         let has_offsets =
             found.needed(&group.has_offsets, "the offsets of some groups") == Some(&true);
         moved += usize::from(has_offsets);
-        let is_backed_up = survey.is_by_backup && group.kind == "share";
-        if !GROUP_KINDS.contains(&group.kind.as_str()) && !is_backed_up {
+        if !GROUP_KINDS.contains(&group.kind.as_str()) {
             let advice = "Let them finish their records at the source, and begin at the end of their topics here.";
-            // Nothing tells which topics a share group reads.
+            // Only offsets tell which topics a group of an unknown type reads.
             let level = if survey.is_whole || has_offsets {
                 Level::Problem
             } else {

@@ -11,6 +11,7 @@ use chronik_model::mirror::Phase;
 use chronik_model::{IntoBTree, Mono, PartitionIndex, TopicId, TopicName, mutant};
 use chronik_protocol::own::handover::{CopiedOffset, GroupAction, GroupCopy, Standing};
 
+use super::shares::ListedShares;
 use super::source::{self, Listed, Topics};
 use super::{Ends, Scope, copy, here, is_held};
 use crate::document::Source;
@@ -27,12 +28,13 @@ const RESEND: Duration = Duration::from_secs(60);
 
 /// Follows the groups of the mirror with this name, and never returns. It rests while the mirror is paused, follows no
 /// topic, or is in the last steps of a promotion.
-pub async fn follow(handle: Handle, name: String) {
+pub(crate) async fn follow(handle: Handle, name: String, shares: ListedShares) {
     let mut follower: Option<Follower> = None;
     loop {
         let view = handle.view();
         let Some(scope) = active(&handle, &name) else {
             follower = None;
+            shares.replace(Some(BTreeSet::new()));
             handle.next_view(&view).await;
             continue;
         };
@@ -40,7 +42,7 @@ pub async fn follow(handle: Handle, name: String) {
         drop(view);
         follower.take_if(|it| it.address != scope.document.source);
         let follower = follower.get_or_insert_with(|| Follower::new(&handle, &scope));
-        let trouble = Box::pin(follower.round(&scope)).await.err();
+        let trouble = Box::pin(follower.round(&scope, &shares)).await.err();
         if let Some(line) = trouble.as_ref().filter(|_| !follower.has_trouble) {
             handle.warn(format!("mirror {name}: groups are not copied: {line}"));
         }
@@ -92,7 +94,7 @@ impl Follower {
         }
     }
 
-    async fn round(&mut self, scope: &Scope) -> Result<(), String> {
+    async fn round(&mut self, scope: &Scope, shares: &ListedShares) -> Result<(), String> {
         if self.resend_at <= self.handle.now().mono {
             self.resend_at = self.handle.now().mono + RESEND;
             self.stored.clear();
@@ -102,6 +104,7 @@ impl Follower {
         // A group that was in use here may have become idle and be taken now, without its offsets.
         self.stored.retain(|group, _| marks.contains_key(group));
         let (listed, _) = source::some_groups(&self.source).await?;
+        shares.replace(Some(source::share_groups(&listed, scope)));
         let standing = |group: &String| marks.get(group).copied().and_then(Result::ok);
         let wanted = marks
             .keys()
@@ -310,7 +313,7 @@ impl Follower {
 }
 
 /// The mirror with the topics that it follows, unless it rests.
-fn active(handle: &Handle, name: &str) -> Option<Scope> {
+pub(super) fn active(handle: &Handle, name: &str) -> Option<Scope> {
     Scope::of(handle, name, Phase::Following).filter(|it| !it.document.is_paused && !it.has_sealed)
 }
 

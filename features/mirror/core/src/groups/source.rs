@@ -110,6 +110,12 @@ pub(super) async fn offsets(
     join_all(calls).await.into_iter().flatten().into_btree()
 }
 
+/// The share groups that the mirror has chosen.
+pub(super) fn share_groups(listed: &Listed, scope: &Scope) -> BTreeSet<String> {
+    let chosen = (listed.iter()).filter(|(id, it)| it.is_share && scope.document.groups.has(id));
+    chosen.map(|it| it.0.clone()).into_btree()
+}
+
 /// The share groups that have a member which subscribes to one of these topics. Those that may not be described are left out.
 pub(super) async fn sharers(
     source: &Cluster,

@@ -7,9 +7,11 @@
 //! holders do not apply to it.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use chronik_model::Mono;
 
+use super::order::Keys;
 use super::waits::Waits;
 use super::{Change, Finding, Scene};
 use crate::actor::ActorId;
@@ -22,6 +24,9 @@ pub(super) struct Holder {
     pub(super) member: (ActorId, u32),
     pub(super) session: u32,
 }
+
+/// What is wrong if a session still lives.
+pub(super) type Suspicion = (Holder, Rule, String);
 
 /// A request of a session.
 #[derive(Debug)]
@@ -74,6 +79,16 @@ pub(super) struct Finish {
     pub(super) until: Mono,
 }
 
+/// A cancellation that was not refused.
+#[derive(Debug)]
+pub(super) struct Cancel {
+    pub(super) offsets: Range<i64>,
+    pub(super) sent: Mono,
+    /// When it was confirmed or given up, or [`Mono::MAX`].
+    pub(super) ended: Mono,
+    pub(super) is_confirmed: bool,
+}
+
 /// What has happened to one offset.
 #[derive(Debug, Default)]
 pub(super) struct Record {
@@ -89,6 +104,8 @@ pub(super) struct Queue {
     pub(super) lost: Vec<(Mono, Mono)>,
     /// Each start offset that was described, with the times of question and answer.
     pub(super) described: Vec<(i64, Mono, Mono)>,
+    pub(super) cancels: Vec<Cancel>,
+    pub(super) keys: Keys,
     pub(super) waits: Waits,
     /// So many changes of offsets were known to the leader at this time. It learns of one only when a write is fenced.
     settled: (usize, Mono),
@@ -117,6 +134,15 @@ impl Queue {
     /// The time after this one is steady.
     pub(super) fn steady_from(&self, scene: &Scene<'_>) -> Mono {
         self.settled(scene).max(scene.changed)
+    }
+
+    /// Oldest first.
+    pub(super) fn deliveries(&self, offset: i64) -> &[Delivery] {
+        self.records.get(&offset).map_or(&[], |it| &it.deliveries)
+    }
+
+    pub(super) fn may_be_cancelled(&self, offset: i64) -> bool {
+        self.cancels.iter().any(|it| it.offsets.contains(&offset))
     }
 
     pub(super) fn starts(&mut self, now: Mono, asked: Mono, start: i64) {
@@ -229,8 +255,8 @@ impl Queue {
             }
             Some(_) | None => {}
         }
-        if verdict.finishes() {
-            self.waits.finished(scene, offset);
+        if verdict != Verdict::Renew {
+            self.waits.unlocked(scene, offset, sent);
         }
         let is_after_all = scene.changes.iter().all(|it| it.ended < sent);
         if verdict != Verdict::Renew && is_after_all && self.settled.0 != scene.changes.len() {
@@ -239,13 +265,13 @@ impl Queue {
         Ok(())
     }
 
-    /// A member is given offsets. `suspicions` takes what is wrong if another session still lives.
+    /// A member is given offsets.
     pub(super) fn lends(
         &mut self,
         scene: &Scene<'_>,
         (request, bound): (&Request, Mono),
         all: &[Lent],
-        suspicions: &mut Vec<(Holder, String)>,
+        suspicions: &mut Vec<Suspicion>,
     ) -> Finding {
         let (steady_from, settled) = (self.steady_from(scene), self.settled(scene));
         for lent in all {
@@ -261,11 +287,15 @@ impl Queue {
                 confirmed: None,
             };
             new.check(scene, settled)?;
+            for cancel in &self.cancels {
+                new.check_cancel(scene, cancel, steady_from)?;
+            }
+            self.check_order(scene, &new, suspicions)?;
             let record = self.records.entry(lent.offset).or_default();
             for old in &mut record.deliveries {
                 new.check_confirmed(scene, old)?;
                 if old.bound.min(bound) > steady_from {
-                    suspicions.extend(new.follows(old)?.map(|what| (old.holder, what)));
+                    suspicions.extend(new.follows(scene, old)?);
                 }
             }
             record.deliveries.push(new);
@@ -276,7 +306,7 @@ impl Queue {
 }
 
 impl Delivery {
-    const fn is_locked(&self, now: Mono) -> bool {
+    pub(super) const fn is_locked(&self, now: Mono) -> bool {
         self.endings == 0 && now.0 < self.locked_until.0
     }
 
@@ -285,10 +315,11 @@ impl Delivery {
         if !(1..=scene.group.delivery_limit).contains(&count) {
             return Err((Rule::WrongCount, format!("{offset} has the count {count}")));
         }
-        if scene.sight.committed(offset).is_none() {
+        let Some(committed) = scene.sight.committed(offset) else {
             let what = format!("{offset} is delivered before a high watermark has passed it");
             return Err((Rule::BeyondHighWatermark, what));
-        }
+        };
+        self.check_due(scene, committed)?;
         // If the log has been shorter since, new records have taken lower offsets.
         let last = scene.changes.last().filter(|it| it.began > scene.changed);
         match last.and_then(|it| it.reset.to) {
@@ -313,13 +344,12 @@ impl Delivery {
             Rule::Redelivered
         } else if confirmed.is_sure && new.count <= old.lent.count {
             Rule::WrongCount
+        } else if confirmed.is_sure && self.cuts_backoff(scene, old.lent.count, confirmed.sent) {
+            Rule::ShortBackoff
         } else {
             return Ok(());
         };
-        let undoes = |it: &Change| {
-            it.ended >= confirmed.sent && it.reset.to.is_none_or(|(_, start)| start <= offset)
-        };
-        if (scene.excuses).grant(Excuse::ResetOffsets, scene.changes.iter().any(undoes)) {
+        if is_undone(scene, offset, confirmed.sent) {
             return Ok(());
         }
         let what = format!(
@@ -329,8 +359,36 @@ impl Delivery {
         Err((rule, what))
     }
 
+    /// Whether it comes in the back-off of an attempt whose release was sent at this time.
+    fn cuts_backoff(&self, scene: &Scene<'_>, attempt: i16, sent: Mono) -> bool {
+        let (timeline, least_ms) = (&scene.sight.timeline, least_backoff_ms(scene, attempt));
+        if sent.plus_ms(least_ms) <= self.at || !timeline.stores_backoff(sent) {
+            return false;
+        }
+        let is_ahead = sent.plus_ms((least_ms - timeline.spread_ms(sent)).max(0)) <= self.at;
+        !(scene.excuses).grant(Excuse::ClockAhead, is_ahead)
+    }
+
+    /// A cancellation that was confirmed before this was asked for binds every leader that has the same record.
+    fn check_cancel(&self, scene: &Scene<'_>, cancel: &Cancel, steady_from: Mono) -> Finding {
+        let offset = self.lent.offset;
+        let binds = cancel.is_confirmed
+            && cancel.ended < self.bound
+            && cancel.offsets.contains(&offset)
+            && (scene.is_durable || cancel.sent > steady_from);
+        if !binds || is_undone(scene, offset, cancel.sent) {
+            return Ok(());
+        }
+        let what = format!("{offset} is delivered after {cancel:?}");
+        Err((Rule::Redelivered, what))
+    }
+
     /// Both come from one leader in a steady time. Returns what is wrong if the session of `old` still lives.
-    fn follows(&self, old: &mut Self) -> Result<Option<String>, (Rule, String)> {
+    fn follows(
+        &self,
+        scene: &Scene<'_>,
+        old: &mut Self,
+    ) -> Result<Option<Suspicion>, (Rule, String)> {
         let Lent { offset, count, .. } = self.lent;
         let before = old.lent.count;
         let what = || format!("{offset} is delivered with the count {count} after {old:?}");
@@ -349,10 +407,29 @@ impl Delivery {
         if (old.confirmed).is_some_and(|it| it.is_sure && it.verdict.finishes()) {
             return Err((Rule::Redelivered, what()));
         }
-        let suspicion = old.is_locked(self.at).then(what);
+        // Only the end of its session frees a record without a back-off.
+        let rested = old.locked_until.plus_ms(least_backoff_ms(scene, before));
+        let rule = if old.is_locked(self.at) {
+            Rule::LentTwice
+        } else {
+            Rule::ShortBackoff
+        };
+        let suspicion = (old.endings == 0 && self.at < rested).then(|| (old.holder, rule, what()));
         old.superseded.get_or_insert(self.at);
         Ok(suspicion)
     }
+}
+
+/// Whether a change of offsets may have undone what was asked for this offset at this time.
+fn is_undone(scene: &Scene<'_>, offset: i64, sent: Mono) -> bool {
+    let undoes =
+        |it: &Change| it.ended >= sent && it.reset.to.is_none_or(|(_, start)| start <= offset);
+    (scene.excuses).grant(Excuse::ResetOffsets, scene.changes.iter().any(undoes))
+}
+
+/// A broker's clock may be a little fast, and a stored time is rounded.
+fn least_backoff_ms(scene: &Scene<'_>, attempt: i16) -> i64 {
+    (scene.group.backoff_after(attempt).start() * 998 / 1_000 - 4).max(0)
 }
 
 /// The earliest end of a lock that was asked for at this time. A broker's clock may be a little fast.

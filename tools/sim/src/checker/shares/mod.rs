@@ -3,54 +3,41 @@
 //! | File | What is judged |
 //! | --- | --- |
 //! | `locks` | who may be given a record, with which count, and who may acknowledge it |
+//! | `timeline` | whether a record comes before its time |
+//! | `order` | whether the records of a key come one at a time, and in order |
 //! | `waits` | whether a fetch waits while a record is available |
 //! | `outcome` | what has become of each record when all is over |
 //!
 //! A record is acquired at some time between a request and its answer. So each rule looks at what is certain for all such times.
 
 mod locks;
+mod order;
 mod outcome;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::{Mono, TopicId};
+use chronik_node::ClusterView;
 use rustc_hash::FxHashMap;
 
-use self::locks::{Holder, Queue, Request};
+use self::locks::{Cancel, Holder, Queue, Request};
 use self::outcome::Outcome;
+use self::timeline::{Metadata, Sight};
 use super::Checker;
 use super::excuse::Excuses;
 use super::rule::{Rule, Violation};
-use crate::actor::ActorId;
+use crate::actor::{ActorId, BrokerId};
 use crate::history::{
-    End, Fact, Happening, OpId, Place, Reset, Safety, ShareAnswer, ShareAsk, ShareFact, ShareGroup,
-    Verdict,
+    Cleanup, End, Fact, Happening, OpId, Place, Reset, Safety, ShareAnswer, ShareAsk, ShareFact,
+    ShareGroup, TxnTopic, Verdict,
 };
 
 /// A broken rule and what was seen.
 type Finding = Result<(), (Rule, String)>;
-
-/// What the world has seen of a partition.
-#[derive(Debug, Default)]
-struct Sight {
-    /// The highest log start that a leader has had.
-    start: i64,
-    /// Each high watermark that was higher than all before it, with its time.
-    ends: Vec<(i64, Mono)>,
-    /// When a leader last began or ended.
-    changed: Mono,
-}
-
-impl Sight {
-    /// When a high watermark first passed this offset.
-    fn committed(&self, offset: i64) -> Option<Mono> {
-        let index = self.ends.partition_point(|(end, _)| *end <= offset);
-        self.ends.get(index).map(|(_, at)| *at)
-    }
-}
 
 /// A change of offsets that was not refused.
 #[derive(Debug, Clone, Copy)]
@@ -73,6 +60,11 @@ struct Scene<'a> {
     changed: Mono,
     /// From this time on no fault has an effect.
     calm_from: Mono,
+    /// When the faults ended, or [`Mono::MAX`].
+    healed: Mono,
+    /// Whether an offset keeps its record for ever.
+    is_durable: bool,
+    is_compacted: bool,
     excuses: &'a Excuses,
 }
 
@@ -88,6 +80,9 @@ struct Context {
     /// When the only broker last died.
     died: Mono,
     calm_from: Mono,
+    healed: Option<Mono>,
+    topics: BTreeMap<TopicId, (String, Safety)>,
+    compacted: BTreeSet<TopicId>,
     excuses: Excuses,
 }
 
@@ -100,6 +95,7 @@ impl Context {
                 && topic.is_none_or(|it| it == place.topic)
                 && to.is_none_or(|(index, _)| index == place.partition)
         };
+        let topic = self.topics.get(&place.topic);
         Some(Scene {
             now: self.now,
             group: *self.groups.get(&group)?,
@@ -107,6 +103,9 @@ impl Context {
             changes: self.changes.iter().filter(concerns).copied().collect(),
             changed: sight.changed.max(self.died),
             calm_from: self.calm_from,
+            healed: (self.healed.filter(|_| self.calm_from < Mono::MAX)).unwrap_or(Mono::MAX),
+            is_durable: topic.is_none_or(|it| it.1 == Safety::Durable),
+            is_compacted: self.compacted.contains(&place.topic),
             excuses: &self.excuses,
         })
     }
@@ -122,10 +121,10 @@ pub(super) struct Shares {
     /// Members of which a request may still arrive, or may have acquired what nobody saw.
     in_doubt: BTreeSet<(ActorId, u32)>,
     /// What is wrong if a session has outlived a time.
-    suspicions: BTreeMap<Holder, (Mono, String)>,
+    suspicions: BTreeMap<Holder, (Mono, Rule, String)>,
     outcome: Outcome,
-    /// The name of each topic, and whether an offset keeps its record for ever.
-    topics: BTreeMap<TopicId, (String, bool)>,
+    /// That of each shard of each broker.
+    metadata: BTreeMap<(BrokerId, u16), Metadata>,
     pub(super) counts: BTreeMap<&'static str, u64>,
 }
 
@@ -173,10 +172,24 @@ impl Shares {
     /// The world's word on a partition at its leader.
     pub(super) fn sees(&mut self, at: Mono, place: Place, (start, end): (i64, i64)) {
         let sight = self.context.sights.entry(place).or_default();
-        sight.start = sight.start.max(start);
+        if sight.start < start {
+            (sight.start, sight.moved) = (start, at);
+        }
         if sight.ends.last().is_none_or(|(known, _)| *known < end) {
             sight.ends.push((end, at));
         }
+    }
+
+    /// The world's word that a shard has got metadata.
+    pub(super) fn learns(&mut self, shard: (BrokerId, u16), view: &ClusterView) {
+        let groups = self.context.groups.keys().copied();
+        self.metadata.insert(shard, Metadata::of(view, groups));
+    }
+
+    /// The world's word that a shard has taken a step as the leader of a partition, with this time on its clock.
+    pub(super) fn leads(&mut self, at: Mono, place: Place, shard: (BrokerId, u16), wall_ms: i64) {
+        let sight = self.context.sights.entry(place).or_default();
+        (sight.timeline).step(at, wall_ms, self.metadata.entry(shard).or_default());
     }
 
     pub(super) fn happened(&mut self, at: Mono, happening: &Happening, is_alone: bool) {
@@ -188,6 +201,9 @@ impl Shares {
             if let Some(sight) = context.sights.get_mut(place) {
                 sight.changed = at;
             }
+            return;
+        } else if matches!(happening, Happening::Healed) {
+            context.healed.get_or_insert(at);
             return;
         } else if matches!(happening, Happening::Died { .. }) && is_alone {
             context.died = at;
@@ -204,11 +220,15 @@ impl Shares {
             name,
             topic,
             safety,
+            cleanup,
             ..
         } = fact
         {
-            let is_durable = *safety == Safety::Durable;
-            self.topics.insert(*topic, (name.clone(), is_durable));
+            (self.context.topics).insert(*topic, (name.clone(), *safety));
+            let is_compacted = *cleanup == Cleanup::Compaction;
+            self.context
+                .compacted
+                .extend(is_compacted.then_some(*topic));
         }
         self.outcome.overhear(fact);
     }
@@ -276,6 +296,16 @@ impl Shares {
                     self.count("share-offsets-deleted", 1);
                 }
             }
+            ShareFact::Cancelling(group, place, offsets) => {
+                let queue = self.queues.entry((*group, *place)).or_default();
+                queue.cancels.push(Cancel {
+                    offsets: offsets.clone(),
+                    sent: now,
+                    ended: Mono::MAX,
+                    is_confirmed: false,
+                });
+            }
+            ShareFact::CancelEnded(group, place, end) => self.cancel_ended(*group, *place, *end),
             ShareFact::Starts {
                 group,
                 place,
@@ -299,6 +329,17 @@ impl Shares {
             ShareFact::Did(name) => self.count(name, 1),
         }
         Ok(())
+    }
+
+    fn cancel_ended(&mut self, group: u16, place: Place, end: End<()>) {
+        let cancels = &mut self.queues.entry((group, place)).or_default().cancels;
+        let is_confirmed = end == End::Done(());
+        if matches!(end, End::Refused(_)) {
+            cancels.pop();
+        } else if let Some(last) = cancels.last_mut() {
+            (last.ended, last.is_confirmed) = (self.context.now, is_confirmed);
+        }
+        self.count("share-cancels", is_confirmed.into());
     }
 
     fn asks(&mut self, actor: ActorId, op: OpId, ask: &ShareAsk) {
@@ -339,10 +380,10 @@ impl Shares {
             End::Unknown => (None, End::Unknown),
         };
         let suspicion = self.suspicions.get(&request.holder);
-        if let Some((at, what)) = suspicion.filter(|_| answer.is_some() && request.is_sure)
+        if let Some((at, rule, what)) = suspicion.filter(|_| answer.is_some() && request.is_sure)
             && *at < request.sent
         {
-            return Err((Rule::LentTwice, what.clone()));
+            return Err((*rule, what.clone()));
         }
         for (index, (place, acks)) in request.ask.acks.iter().enumerate() {
             let end = answer.and_then(|it| it.acks.get(index)).copied();
@@ -381,6 +422,10 @@ impl Shares {
             .iter()
             .filter(|it| is_empty || !it.lent.is_empty())
         {
+            let is_compacted = acquired
+                .part
+                .is_some_and(|it| it.topic == TxnTopic::Compacted);
+            (self.context.compacted).extend(is_compacted.then_some(acquired.place.topic));
             let again = acquired.lent.iter().filter(|it| it.count > 1).count();
             self.count("share-deliveries", acquired.lent.len());
             self.count("share-redeliveries", again);
@@ -393,8 +438,8 @@ impl Shares {
                 Ok(())
             })?;
             let name = self.name(request.ask.group, acquired.place);
-            for (holder, what) in suspicions.drain(..) {
-                let suspicion = (self.context.now, format!("{name}: {what}"));
+            for (holder, rule, what) in suspicions.drain(..) {
+                let suspicion = (self.context.now, rule, format!("{name}: {what}"));
                 self.suspicions.entry(holder).or_insert(suspicion);
             }
         }
@@ -415,7 +460,7 @@ impl Shares {
     }
 
     fn name(&self, group: u16, place: Place) -> String {
-        match self.topics.get(&place.topic) {
+        match self.context.topics.get(&place.topic) {
             Some((name, _)) => format!("group {group}, {name}-{}", place.partition),
             None => format!("group {group}, {place}"),
         }
@@ -443,7 +488,7 @@ const ECHO_MS: i64 = 4_000;
 /// In a cluster the coordinators may be away for longer.
 const CLUSTER_ECHO_MS: i64 = 15_000;
 /// The first five are those of the verdicts.
-const COUNTERS: [&str; 14] = [
+const COUNTERS: [&str; 16] = [
     "share-acks-gap",
     "share-acks-accept",
     "share-acks-release",
@@ -451,6 +496,7 @@ const COUNTERS: [&str; 14] = [
     "share-acks-renew",
     "share-acks-refused",
     "share-acks-beside-fetches",
+    "share-cancels",
     "share-dead-letters",
     "share-deliveries",
     "share-epochs-repeated",
@@ -458,4 +504,5 @@ const COUNTERS: [&str; 14] = [
     "share-members-vanished",
     "share-offsets-changed",
     "share-redeliveries",
+    "share-settings-changed",
 ];

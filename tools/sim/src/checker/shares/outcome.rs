@@ -1,4 +1,4 @@
-//! What has become of each record when all is over: it is accepted, rejected, exhausted or expired.
+//! What has become of each record when all is over: it is accepted, rejected, exhausted, cancelled or expired.
 
 use std::collections::BTreeMap;
 
@@ -113,8 +113,7 @@ impl Shares {
 
     fn audit(&self, audit: &Audit<'_>, place: Place, log: &Log, end: i64) -> Finding {
         let (scene, excuses) = (&audit.scene, audit.scene.excuses);
-        let is_durable = self.topics.get(&place.topic).is_none_or(|it| it.1);
-        if is_durable {
+        if scene.is_durable {
             audit.check_values(log)?;
         }
         (audit.letters.values()).try_for_each(|letter| audit.check_letter(letter))?;
@@ -182,7 +181,9 @@ impl Audit<'_> {
         let finishes = record.into_iter().flat_map(|it| &it.finishes);
         let mut finishes =
             finishes.filter(|it| it.until >= self.era && it.value.is_none_or(|it| it == value));
-        if finishes.any(|it| it.verdict == Verdict::Accept || !group.has_dead_letters) {
+        if finishes.any(|it| it.verdict == Verdict::Accept || !group.has_dead_letters)
+            || self.queue.may_be_cancelled(offset)
+        {
             return Ok(());
         }
         if group.has_dead_letters {

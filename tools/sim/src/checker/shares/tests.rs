@@ -1,13 +1,16 @@
 //! Each rule of share groups with a history that breaks it, and a neighbour that does not.
 
+mod jobs;
+
 use chronik_model::{Mono, TopicId};
 
+use super::timeline::Metadata;
 use crate::actor::{ActorId, BrokerId};
 use crate::checker::{Checker, Rule};
 use crate::history::Verdict::{Accept, Reject, Release, Renew};
 use crate::history::{
-    Acquired, DeadLetter, End, Entry, Event, Fact, Happening, Lent, OpId, Part, Place, Reset,
-    ShareAnswer, ShareAsk, ShareFact, ShareGroup, TxnFact, TxnId, TxnTopic, Value, Verdict,
+    Acquired, DeadLetter, End, Entry, Event, Fact, Happening, JobSettings, Lent, OpId, Part, Place,
+    Reset, ShareAnswer, ShareAsk, ShareFact, ShareGroup, TxnFact, TxnId, TxnTopic, Value, Verdict,
 };
 
 const PLACE: Place = Place {
@@ -24,17 +27,27 @@ const GROUP: ShareGroup = ShareGroup {
     backoff_ms: 0,
     has_dead_letters: false,
     copies_record: true,
+    jobs: JobSettings {
+        delay_ms: None,
+        is_ordered: false,
+    },
 };
+const SHARD: (BrokerId, u16) = (BrokerId(0), 0);
 const DONE: End<()> = End::Done(());
 const REFUSED: End<()> = End::Refused(121);
 
 /// A history of one broker. The offsets 0 to 9 are committed at its beginning, and each fact takes 1 ms.
+/// Even offsets have one key and odd ones another.
 struct Story {
     checker: Checker,
     ms: u64,
     part: Option<Part>,
     /// The producer of the records that are delivered.
     writer: u16,
+    /// The timestamps of the first offsets. The others have 0.
+    times: &'static [i64],
+    /// How far the broker's clock is ahead of `ms`.
+    ahead_ms: i64,
     broken: Option<Rule>,
 }
 
@@ -45,12 +58,22 @@ impl Story {
             ms: 0,
             part: None,
             writer: 9,
+            times: &[],
+            ahead_ms: 0,
             broken: None,
         };
         let is_timed = true;
-        story.tell(0, ShareFact::Group { group, is_timed });
+        story
+            .set(group.jobs)
+            .tell(0, ShareFact::Group { group, is_timed });
         story.log(0, 10);
         story
+    }
+
+    fn set(&mut self, jobs: JobSettings) -> &mut Self {
+        let metadata = Metadata::with(GROUP.number, jobs);
+        self.checker.shares.metadata.insert(SHARD, metadata);
+        self
     }
 
     const fn now(&self) -> Mono {
@@ -70,6 +93,8 @@ impl Story {
 
     fn take(&mut self, actor: u16, what: Event) -> &mut Self {
         let (at, actor) = (self.wait(1).now(), Some(ActorId(actor)));
+        let wall_ms = self.ms.cast_signed() + self.ahead_ms;
+        self.checker.shares.leads(at, PLACE, SHARD, wall_ms);
         let broken = self.checker.take(&Entry { at, actor, what }).err();
         self.broken = self.broken.or_else(|| broken.map(|it| it.rule));
         self
@@ -110,6 +135,11 @@ impl Story {
             count,
             value: Some(value(self.writer, offset)),
             epoch: 0,
+            timestamp_ms: (0..)
+                .zip(self.times)
+                .find(|it| it.0 == offset)
+                .map_or(Some(0), |it| Some(*it.1)),
+            key: Some(offset.unsigned_abs() % 2),
         });
         let fetched = vec![Acquired {
             place: PLACE,

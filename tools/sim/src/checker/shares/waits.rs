@@ -1,11 +1,12 @@
-//! Whether a fetch waits while a record is available to it.
+//! Whether a fetch waits while a record can be lent.
 //!
-//! A delivery count proves that nobody had a record between two attempts. Such a time must not overlap for long with one in which
-//! a fetch has waited. This holds only while no fault has an effect.
+//! A delivery count proves that nobody had a record before an attempt. Such a time, from when the record was due and its key
+//! free, must not overlap for long with one in which a fetch has waited. This holds only while no fault has an effect, and few
+//! clusters run for so long. So, with more slack, it also holds for a series of fetches that get nothing after the faults.
 //!
 //! Runs with a bucket do not check it.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use chronik_model::Mono;
 
@@ -21,8 +22,13 @@ pub(super) struct Waits {
     idle: VecDeque<(Mono, Mono)>,
     /// The last long times in which an offset was available.
     available: VecDeque<(Mono, Mono, i64)>,
-    /// Offsets that were delivered, and may count against `share.partition.max.record.locks`.
-    unfinished: BTreeSet<i64>,
+    /// From when to when members have fetched without a pause.
+    asked: (Mono, Mono),
+    /// The end of that time in which they have got nothing, and the last one that was long.
+    empty: Option<(Mono, Mono)>,
+    stall: Option<(Mono, Mono)>,
+    /// The offsets that may count against `share.partition.max.record.locks`, with the times of their deliveries.
+    locked: BTreeMap<i64, Mono>,
     /// Up to this time they may have been as many as that.
     full_until: Mono,
     /// The offset behind the highest that was delivered.
@@ -32,21 +38,35 @@ pub(super) struct Waits {
 impl Waits {
     pub(super) fn acquired(&mut self, scene: &Scene<'_>, offset: i64) {
         self.frontier = self.frontier.max(offset + 1);
-        self.unfinished.insert(offset);
-        if self.unfinished.len() >= scene.group.most_locks {
+        self.locked.insert(offset, scene.now);
+        if self.locked.len() >= scene.group.most_locks {
             self.full_until = Mono::MAX;
         }
     }
 
-    pub(super) fn finished(&mut self, scene: &Scene<'_>, offset: i64) {
-        self.unfinished.remove(&offset);
-        if self.unfinished.len() < scene.group.most_locks {
+    /// An acknowledgement that was sent at this time has ended an attempt. A record in its back-off takes no lock.
+    pub(super) fn unlocked(&mut self, scene: &Scene<'_>, offset: i64, sent: Mono) {
+        if self.locked.get(&offset).is_some_and(|at| *at <= sent) {
+            self.locked.remove(&offset);
+        }
+        if self.locked.len() < scene.group.most_locks {
             self.full_until = self.full_until.min(scene.now);
         }
     }
 
     pub(super) fn finished_below(&mut self, start: i64) {
-        self.unfinished = self.unfinished.split_off(&start);
+        self.locked = self.locked.split_off(&start);
+    }
+
+    /// A fetch that was sent at this time is answered.
+    fn fetched(&mut self, scene: &Scene<'_>, sent: Mono, is_empty: bool) {
+        if self.asked.1.plus_ms(PAUSE_MS) < sent || self.asked.0 < scene.changed {
+            (self.asked.0, self.empty) = (scene.now, None);
+        }
+        self.asked.1 = scene.now;
+        let from = self.empty.map_or(scene.now, |it| it.0);
+        self.empty = (is_empty && scene.healed < sent).then_some((from, sent));
+        self.stall = self.empty.filter(|it| lasts(*it, STALL_MS)).or(self.stall);
     }
 }
 
@@ -58,48 +78,84 @@ impl Queue {
         request: &Request,
         acquired: &Acquired,
     ) -> Finding {
-        let calm_from = scene.calm_from.max(self.steady_from(scene));
+        (self.waits).fetched(scene, request.sent, acquired.lent.is_empty());
+        let steady_from = self.steady_from(scene);
+        let calm_from = scene.calm_from.max(steady_from);
         // An answer waits for the acknowledgements of its request.
         let only_waits = request.is_sure && request.ask.acks.is_empty();
         let waited = (request.sent.max(calm_from), scene.now);
         let times = acquired.lent.iter().filter_map(|lent| {
             let since = self.available_since(scene, acquired, lent)?;
-            Some((since.max(calm_from), lent.offset))
+            Some((since.max(steady_from), lent.offset))
         });
-        let waits = if let Some((since, offset)) = times.min() {
-            if only_waits {
-                check(waited, (since, scene.now, offset))?;
+        if let Some((since, offset)) = times.min() {
+            if let Some(stall) = self.waits.stall {
+                check(stall, (since, request.sent, offset), STALL_MS)?;
             }
-            if is_long((since, request.sent)) {
+            let since = since.max(calm_from);
+            if only_waits {
+                check(waited, (since, scene.now, offset), SLACK_MS)?;
+            }
+            if lasts((since, request.sent), SLACK_MS) {
                 keep(&mut self.waits.available, (since, request.sent, offset));
             }
-            &self.waits
-        } else if acquired.lent.is_empty() && only_waits && is_long(waited) {
+        } else if acquired.lent.is_empty() && only_waits && lasts(waited, SLACK_MS) {
             keep(&mut self.waits.idle, waited);
-            &self.waits
         } else {
             return Ok(());
-        };
+        }
         let check_all = |idle: &(Mono, Mono)| {
-            let mut available = waits.available.iter();
-            available.try_for_each(|available| check(*idle, *available))
+            let mut available = self.waits.available.iter();
+            available.try_for_each(|available| check(*idle, *available, SLACK_MS))
         };
-        waits.idle.iter().try_for_each(check_all)
+        self.waits.idle.iter().try_for_each(check_all)
     }
 
     /// From when on any member could surely have got what this one has got.
     fn available_since(&self, scene: &Scene<'_>, acquired: &Acquired, lent: &Lent) -> Option<Mono> {
-        let steady_from = self.steady_from(scene);
-        if lent.count == 1 {
-            let waits_for_marker = scene.group.is_committed && acquired.part.is_some();
-            let is_next = lent.offset >= self.waits.frontier && acquired.lent.first() == Some(lent);
-            // An earlier leader may have had another record there.
-            let committed = scene.sight.committed(lent.offset);
-            let committed =
-                committed.filter(|at| *at > steady_from && is_next && !waits_for_marker);
-            return committed.map(|at| at.max(self.waits.full_until));
+        let mut since = match lent.count {
+            1 => self.new_since(scene, acquired, lent)?,
+            _ => self.rested_since(scene, lent)?,
+        };
+        if let Some((_, ended)) = self.lost.last() {
+            // Records that nobody saw take locks, and hold their keys.
+            since = since.max(ended.plus_ms(scene.group.lock_ms + 2 * scene.group.backoff_ms));
         }
-        let mut earlier = self.records.get(&lent.offset)?.deliveries.iter();
+        if scene.group.is_scanned() {
+            let load_ms = LOAD_MS.max(scene.sight.end() * LOAD_MS_PER_RECORD);
+            since = since.max(self.waits.asked.0.plus_ms(load_ms));
+        }
+        // A record that compaction has taken holds its key as a gap, which shows none.
+        if scene.group.jobs.is_ordered && scene.is_compacted {
+            return None;
+        }
+        if let Some(key) = lent.key.filter(|_| scene.group.jobs.is_ordered) {
+            since = since.max(self.key_free_since(scene, key, lent.offset)?);
+        }
+        Some(since.max(self.waits.full_until))
+    }
+
+    /// The same for a first attempt, without regard to locks and keys.
+    fn new_since(&self, scene: &Scene<'_>, acquired: &Acquired, lent: &Lent) -> Option<Mono> {
+        let waits_for_marker = scene.group.is_committed && acquired.part.is_some();
+        if waits_for_marker || scene.sight.end() > MOST_UNFINISHED {
+            return None;
+        }
+        let committed = scene.sight.committed(lent.offset)?;
+        // Otherwise an earlier leader may have had another record there.
+        let is_steady = committed > self.steady_from(scene);
+        if !scene.group.is_scanned() {
+            let is_next = lent.offset >= self.waits.frontier && acquired.lent.first() == Some(lent);
+            return (is_steady && is_next).then_some(committed);
+        }
+        let due = (scene.sight.timeline).due_since(scene.group.number, lent.timestamp_ms?);
+        (is_steady || scene.is_durable).then(|| committed.max(due))
+    }
+
+    /// The same for a later attempt. The back-off follows a release, and a lock that has run out.
+    fn rested_since(&self, scene: &Scene<'_>, lent: &Lent) -> Option<Mono> {
+        let steady_from = self.steady_from(scene);
+        let mut earlier = self.deliveries(lent.offset).iter();
         let before =
             earlier.rfind(|it| it.bound > steady_from && it.lent.count == lent.count - 1)?;
         let since = match before.confirmed {
@@ -107,22 +163,40 @@ impl Queue {
             None if before.renewed == Mono(0) => before.at.plus_ms(scene.group.lock_ms),
             Some(_) | None => return None,
         };
-        Some(since.plus_ms(2 * scene.group.backoff_ms))
+        let longest_ms = *scene.group.backoff_after(before.lent.count).end();
+        // A load goes by the clock, and by the stored end.
+        let is_known =
+            longest_ms == 0 || scene.sight.timeline.spread_ms(before.bound) < SLACK_MS / 4;
+        is_known.then(|| since.plus_ms(longest_ms))
+    }
+
+    /// From when on no other record of its key has surely held this offset up.
+    fn key_free_since(&self, scene: &Scene<'_>, key: u64, offset: i64) -> Option<Mono> {
+        // Both finish records without an acknowledgement.
+        let cancels = self.cancels.iter().map(|it| it.ended);
+        let since = cancels.fold(scene.sight.moved, Mono::max);
+        match self.last_of_key(key).filter(|it| it.lent.offset != offset) {
+            Some(last) => {
+                let accepted = last.confirmed.filter(|it| it.verdict == Verdict::Accept);
+                accepted.map(|it| it.at.max(since))
+            }
+            None => Some(since),
+        }
     }
 }
 
-fn check(waited: (Mono, Mono), (from, until, offset): (Mono, Mono, i64)) -> Finding {
+fn check(waited: (Mono, Mono), (from, until, offset): (Mono, Mono, i64), slack_ms: i64) -> Finding {
     let both = (waited.0.max(from), waited.1.min(until));
-    if !is_long(both) {
+    if !lasts(both, slack_ms) {
         return Ok(());
     }
     let (from, until) = (both.0.0 / 1_000_000, both.1.0 / 1_000_000);
-    let what = format!("a fetch waits from {from} to {until} ms, while {offset} is available");
+    let what = format!("a member waits from {from} to {until} ms, while {offset} is available");
     Err((Rule::IdleFetch, what))
 }
 
-fn is_long((from, until): (Mono, Mono)) -> bool {
-    from.plus_ms(SLACK_MS) < until
+fn lasts((from, until): (Mono, Mono), ms: i64) -> bool {
+    from.plus_ms(ms) < until
 }
 
 fn keep<T>(last: &mut VecDeque<T>, new: T) {
@@ -134,4 +208,14 @@ fn keep<T>(last: &mut VecDeque<T>, new: T) {
 
 /// Network, messages and disk together take less than this for one fetch.
 const SLACK_MS: i64 = 400;
+/// The same for a series of fetches, right after the faults.
+const STALL_MS: i64 = 2_000;
+/// A longer time without a fetch ends a series.
+const PAUSE_MS: i64 = 1_500;
+/// A leader has read the times and the keys of its records so long after members have begun to fetch.
+const LOAD_MS: i64 = 2_000;
+/// With a few records in each segment and a slow disk, a long log takes longer.
+const LOAD_MS_PER_RECORD: i64 = 4;
+/// With so many unfinished records a partition takes no more, also if they wait for a back-off or a key.
+const MOST_UNFINISHED: i64 = 16_000;
 const KEPT: usize = 8;

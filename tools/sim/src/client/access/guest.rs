@@ -13,7 +13,9 @@ use crate::client::requests::{self, EARLIEST, FIRST_BY_ID};
 use crate::client::script::{Client, Failure};
 use crate::client::topics::LASTING;
 use crate::client::values::BatchStyle;
-use crate::history::{AccessFact, Asked, End, Fact, Flow, OpId, Password, Usage, User, Value};
+use crate::history::{
+    AccessFact, Asked, End, Fact, Flow, JobSettings, OpId, Password, Usage, User, Value,
+};
 
 /// Its listener has to ask for a login.
 pub(crate) async fn run(client: &mut Client) {
@@ -234,6 +236,10 @@ const STYLE: BatchStyle = BatchStyle {
     value_bytes: 200,
     headers_percent: 0,
     keys_percent: 100,
+    jobs: JobSettings {
+        delay_ms: None,
+        is_ordered: false,
+    },
 };
 const LONGEST_DELAY_MS: u64 = 400;
 const FORBIDDEN: i16 = ErrorCode::TopicAuthorizationFailed.code();

@@ -40,7 +40,7 @@ impl Protocol {
 }
 
 /// The name of a group by its number.
-pub(super) fn group_name(group: u16) -> StrBytes {
+pub(crate) fn group_name(group: u16) -> StrBytes {
     format!("group-{group}").into()
 }
 

@@ -324,12 +324,13 @@ impl<'a> Producer<'a> {
         records: u64,
         producer: Option<ProducerState>,
     ) -> OpId {
-        let (client, style) = (&mut *self.client, self.options.style);
+        let (client, mut style) = (&mut *self.client, self.options.style);
         let (actor, numbers) = (client.terms.id, self.values + 1..=self.values + records);
         let values: Vec<_> = numbers.map(|number| Value { actor, number }).collect();
         self.values += records;
         let plan = client.terms.topics.get(partition.topic);
         let needs_keys = plan.is_some_and(|it| it.cleanup == Cleanup::Compaction);
+        style.jobs = plan.map(|it| it.jobs).unwrap_or_default();
         let (op, stamp) = (client.new_op(), (client.wall_ms(), producer));
         let (bytes, keys) = style.write(&values, stamp, needs_keys, &mut client.dice);
         let batch = Batch {

@@ -7,6 +7,7 @@ use chronik_model::batch::{RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_protocol::share::{DescribeShareGroupOffsetsRequest, OffsetsGroup, OffsetsTopic};
 
+use super::admin::set_jobs;
 use super::member::Member;
 use super::session::{Fetch, Wish};
 use super::{DEAD_LETTER_PARTITIONS, DEAD_LETTERS, Queue, transactional};
@@ -17,7 +18,7 @@ use crate::client::offsets::Offsets;
 use crate::client::requests::{self, EARLIEST, LATEST};
 use crate::client::script::{Call, Client};
 use crate::client::values::read_value;
-use crate::history::{DeadLetter, Place, ShareFact, Verdict};
+use crate::history::{DeadLetter, JobSettings, Place, ShareFact, Verdict};
 
 pub(crate) async fn run(client: &mut Client, queues: &[Queue]) {
     client.subscribe_to(queues);
@@ -46,8 +47,12 @@ pub(crate) async fn run(client: &mut Client, queues: &[Queue]) {
 }
 
 /// Accepts records until the group has finished them all. Returns each partition with its end.
+///
+/// A job may be hours ahead of its leader's clock, so the group loses its delay after a while. It loses its order only if a key
+/// has too many records to take them one at a time.
 pub(super) async fn drain(client: &mut Client, queue: &Queue) -> Offsets {
-    let deadline = client.now().plus_ms(DRAIN_MS);
+    let (began, mut jobs) = (client.now(), queue.group.jobs);
+    let deadline = began.plus_ms(DRAIN_MS);
     client.be_patient();
     let mut member = Member::new(queue, client);
     let mut idle_ms = 20;
@@ -55,6 +60,16 @@ pub(super) async fn drain(client: &mut Client, queue: &Queue) -> Offsets {
         let mut has_records = false;
         for broker in member.stay(client).await {
             has_records |= accept(client, &mut member, broker).await;
+        }
+        let is_late = |ms| began.plus_ms(ms) < client.now();
+        let wanted = JobSettings {
+            delay_ms: jobs.delay_ms.filter(|_| !is_late(DELAYED_MS)),
+            is_ordered: jobs.is_ordered && !(has_records && is_late(ORDERED_MS)),
+        };
+        // An earlier change without an answer may be made later.
+        if wanted != jobs || (wanted != queue.group.jobs && !has_records) {
+            jobs = wanted;
+            set_jobs(client, queue.group.number, jobs).await;
         }
         if has_records && client.now() < deadline {
             continue;
@@ -78,8 +93,10 @@ pub(super) async fn drain(client: &mut Client, queue: &Queue) -> Offsets {
 
 /// Fetches once. Returns whether there was anything to accept.
 async fn accept(client: &mut Client, member: &mut Member<'_>, broker: BrokerId) -> bool {
+    // Only a long fetch shows whether a record that becomes due wakes it.
+    let is_long = member.queue.group.has_delay() && !client.is_cluster();
     let fetch = Some(Fetch {
-        wait_ms: 50,
+        wait_ms: if is_long { 1_000 } else { 50 },
         max_records: 500,
         max_bytes: 1 << 20,
         is_exact: false,
@@ -222,3 +239,6 @@ fn letter(record: &RecordView<'_>, catalog: &Catalog) -> Option<DeadLetter> {
 
 /// Transactions end, members that have vanished are dropped, and all records are accepted within this time.
 const DRAIN_MS: i64 = 50_000;
+/// For so much of that time a group keeps its delay, and its order.
+const DELAYED_MS: i64 = 8_000;
+const ORDERED_MS: i64 = 12_000;

@@ -1,15 +1,17 @@
 //! ShareFetch and ShareAcknowledge, with what a single answer has to keep.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::BuildHasher;
 
 use chronik_model::ErrorCode;
-use chronik_model::batch::batches;
-use chronik_model::compression::Decompressor;
+use chronik_model::batch::{batches, records};
+use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_protocol::share::{
     AcknowledgementBatch, CLOSING_EPOCH, FetchedPartition, ForgottenTopic, OPENING_EPOCH,
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
     SharePartition, ShareTopic,
 };
+use rustc_hash::FxBuildHasher;
 
 use super::member::Member;
 use super::transactional;
@@ -18,7 +20,7 @@ use crate::client::api::is_among;
 use crate::client::connection::{Channel, Ticket};
 use crate::client::group::group_name;
 use crate::client::script::{Call, Client};
-use crate::client::values::read_records;
+use crate::client::values::read_value;
 use crate::history::{Acquired, End, Lent, OpId, Place, ShareAnswer, ShareAsk, ShareFact, Verdict};
 
 /// The acknowledgements of each partition, by offset.
@@ -53,7 +55,7 @@ pub(super) struct Fetch {
     pub(super) wait_ms: u16,
     pub(super) max_records: u16,
     pub(super) max_bytes: i32,
-    /// Whether it acquires with `record_limit`, if its version can.
+    /// Whether it acquires with `record_limit`. Version 1 always does.
     pub(super) is_exact: bool,
 }
 
@@ -281,7 +283,7 @@ impl Member<'_> {
         }
         let lent = answer.fetched.iter().flat_map(|it| &it.lent);
         let count = lent.filter(|it| it.value.is_some()).count();
-        match wish.fetch.filter(|it| it.is_exact && self.version > 1) {
+        match wish.fetch.filter(|it| it.is_exact || self.version == 1) {
             Some(Fetch { max_records, .. }) if count > max_records.into() => {
                 Err(format!("{count} records with a limit of {max_records}"))
             }
@@ -292,37 +294,56 @@ impl Member<'_> {
 
 /// Every acquired offset has to lie in a batch of records that came along.
 fn lent(told: &FetchedPartition) -> Result<Vec<Lent>, String> {
-    let (mut scratch, mut offsets) = (Decompressor::new(), BTreeMap::new());
-    for batch in batches(&told.records) {
-        let batch = batch.map_err(|error| format!("a fetched batch: {error}"))?;
-        let header = batch.header();
-        if !header.is_control() {
-            let epoch = header.leader_epoch().0;
-            let span = header.base_offset().0..header.next_offset().0;
-            offsets.extend(span.map(|offset| (offset, (None, epoch))));
-            let records = read_records(batch.bytes(), 0, &mut scratch)?.records;
-            offsets.extend(records.iter().map(|it| (it.0, (Some(it.1), epoch))));
-        }
-    }
+    let offsets = offsets_in(&told.records).map_err(|it| format!("a fetched batch: {it}"))?;
     let mut lent: Vec<Lent> = Vec::new();
     for range in &told.acquired_records {
         for offset in range.first_offset..=range.last_offset {
             let is_next = lent.last().is_none_or(|it| it.offset < offset);
-            let Some(&(value, epoch)) = offsets.get(&offset).filter(|_| is_next) else {
+            let Some(found) = offsets.get(&offset).filter(|_| is_next) else {
                 return Err(format!(
                     "{offset} of {range:?} is out of order, or in no batch"
                 ));
             };
             let count = range.delivery_count;
-            lent.push(Lent {
-                offset,
-                count,
-                value,
-                epoch,
-            });
+            lent.push(Lent { count, ..*found });
         }
     }
     Ok(lent)
+}
+
+/// What these batches have at each offset. The counts are 0.
+fn offsets_in(bytes: &[u8]) -> Result<BTreeMap<i64, Lent>, Box<dyn std::error::Error>> {
+    let (mut scratch, mut offsets) = (Decompressor::new(), BTreeMap::new());
+    for batch in batches(bytes) {
+        let batch = batch?;
+        let header = batch.header();
+        if header.is_control() {
+            continue;
+        }
+        batch.check_crc()?;
+        let gap = |offset| Lent {
+            offset,
+            count: 0,
+            value: None,
+            epoch: header.leader_epoch().0,
+            timestamp_ms: None,
+            key: None,
+        };
+        let span = header.base_offset().0..header.next_offset().0;
+        offsets.extend(span.map(|offset| (offset, gap(offset))));
+        for record in records(&batch, &mut scratch, DecompressLimits::default())? {
+            let record = record?;
+            let value = record.value.and_then(read_value);
+            let found = Lent {
+                value: Some(value.ok_or("nobody wrote one of its values")?),
+                timestamp_ms: Some(record.timestamp),
+                key: record.key.map(|it| FxBuildHasher.hash_one(it)),
+                ..gap(record.offset.0)
+            };
+            offsets.insert(found.offset, found);
+        }
+    }
+    Ok(offsets)
 }
 
 /// Neighbours make one batch, which has a single type if they agree.

@@ -1,0 +1,146 @@
+//! What is stored of a share-partition beside Kafka's fields, from feature version 3 on.
+
+use chronik_model::Offset;
+use chronik_model::codec::wire::{Reader, WireError, Writer};
+
+use crate::partition::Span;
+
+/// Most stretches of one share-partition.
+pub const MAX_STRETCHES: usize = 16;
+/// Most spans of cancelled offsets that a share-partition remembers.
+pub const MAX_CANCELLED: usize = 256;
+const STRETCH_BYTES: usize = 24;
+const CANCELLED_BYTES: usize = 24;
+
+/// The waiting, cancelled and lost records of a share-partition. Its size does not depend on their number.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Supplement {
+    /// Where records wait for their time. Each begins where the one before ends. In the ranges, those records count as finished.
+    pub stretches: Vec<Stretch>,
+    /// How many they are.
+    pub waiting: u64,
+    /// None of them has an earlier timestamp, in ms since 1970.
+    pub earliest_ms: i64,
+    /// Sorted, and without overlaps.
+    pub cancelled: Vec<Cancelled>,
+    /// `waiting` may still have records that were cancelled.
+    pub counts_cancelled: bool,
+    /// Since the group's offsets were last set.
+    pub losses: Losses,
+}
+
+/// A span of offsets in which all records behind a cursor are waiting, and no others.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Stretch {
+    /// Its offsets.
+    pub span: Span,
+    /// Records up to this timestamp were due, in ms since 1970.
+    pub cursor_ms: i64,
+}
+
+/// Offsets whose records are not to be delivered, and of which some may still be waiting or unread.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Cancelled {
+    /// The offsets.
+    pub span: Span,
+    /// The latest timestamp that was seen among them. They are remembered until the cursor has passed it.
+    pub latest_ms: i64,
+}
+
+/// Records that were finished without a member's verdict and without a dead letter.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Losses {
+    /// They have used up their attempts.
+    pub given_up: u64,
+    /// Retention, compaction or DeleteRecords has removed them.
+    pub expired: u64,
+    /// When the state coordinator last saw one of the counts rise, in ms since 1970; 0 for never.
+    pub at_ms: i64,
+}
+
+impl Supplement {
+    /// Whether there is nothing to store.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Forgets the offsets from `end` on. The count of waiting records stays if some may be left, so a load counts the others as
+    /// expired.
+    pub fn cut(&mut self, end: Offset) {
+        let shorten = |span: &mut Span| {
+            span.end = span.end.min(end);
+            span.start < end
+        };
+        self.stretches.retain_mut(|it| shorten(&mut it.span));
+        self.cancelled.retain_mut(|it| shorten(&mut it.span));
+        if self.stretches.is_empty() {
+            (self.waiting, self.earliest_ms) = (0, 0);
+        }
+    }
+
+    pub(super) fn heap_bytes(&self) -> usize {
+        size_of_val(&*self.stretches) + size_of_val(&*self.cancelled)
+    }
+
+    pub(super) fn write(&self, out: &mut Writer<'_>) {
+        let count = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
+        out.long_length(self.stretches.len());
+        for it in &self.stretches {
+            write_span(out, &it.span);
+            out.i64(it.cursor_ms);
+        }
+        out.i64(count(self.waiting));
+        out.i64(self.earliest_ms);
+        out.long_length(self.cancelled.len());
+        for it in &self.cancelled {
+            write_span(out, &it.span);
+            out.i64(it.latest_ms);
+        }
+        out.i8(self.counts_cancelled.into());
+        out.i64(count(self.losses.given_up));
+        out.i64(count(self.losses.expired));
+        out.i64(self.losses.at_ms);
+    }
+
+    /// It gives `None` for spans that are too many, negative or out of order.
+    pub(super) fn read(it: &mut Reader<'_>) -> Result<Option<Self>, WireError> {
+        let count = |number: i64| u64::try_from(number).unwrap_or(0);
+        let mut found = Self::default();
+        for _ in 0..it.array_len(STRETCH_BYTES)? {
+            let (span, cursor_ms) = (read_span(it)?, it.i64()?);
+            found.stretches.push(Stretch { span, cursor_ms });
+        }
+        (found.waiting, found.earliest_ms) = (count(it.i64()?), it.i64()?);
+        for _ in 0..it.array_len(CANCELLED_BYTES)? {
+            let (span, latest_ms) = (read_span(it)?, it.i64()?);
+            found.cancelled.push(Cancelled { span, latest_ms });
+        }
+        found.counts_cancelled = it.i8()? != 0;
+        found.losses = Losses {
+            given_up: count(it.i64()?),
+            expired: count(it.i64()?),
+            at_ms: it.i64()?,
+        };
+        let is_valid = found.stretches.len() <= MAX_STRETCHES
+            && found.cancelled.len() <= MAX_CANCELLED
+            && are_sorted(found.stretches.iter().map(|it| &it.span))
+            && (found.stretches).is_sorted_by(|a, b| a.span.end == b.span.start)
+            && are_sorted(found.cancelled.iter().map(|it| &it.span));
+        Ok(is_valid.then_some(found))
+    }
+}
+
+fn write_span(out: &mut Writer<'_>, span: &Span) {
+    out.i64(span.start.0);
+    out.i64(span.end.0);
+}
+
+fn read_span(it: &mut Reader<'_>) -> Result<Span, WireError> {
+    Ok(Offset(it.i64()?)..Offset(it.i64()?))
+}
+
+fn are_sorted<'a>(spans: impl Iterator<Item = &'a Span>) -> bool {
+    let bounds = spans.flat_map(|it| [it.start, it.end]);
+    std::iter::once(Offset::ZERO).chain(bounds).is_sorted()
+}

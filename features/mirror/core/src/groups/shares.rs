@@ -1,0 +1,475 @@
+//! Keeps the share groups of this cluster behind those of the source, by the calls of a backup and its restore.
+//!
+//! A group's settings come first, so its delay is here before a member can fetch. Its state waits for the records as committed
+//! offsets do: a job does not count as finished here before its dead letter, or what its worker has written, is here too. Only
+//! the first state of a partition does not wait, and is cut to the log here. Without one, a failover would skip all its jobs.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use chronik_client_core::BrokerError;
+use chronik_client_core::calls::{self, ConfigEdits, ConfigResource, PartitionName};
+use chronik_messages::ClusterView;
+use chronik_model::{
+    ErrorCode, IntoBTree, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName,
+};
+
+use super::follower::active;
+use super::{Ends, Scope, here, source};
+use crate::runtime::{Cluster, Failure, Target};
+use crate::share_state::{ShareState, set_calls};
+
+/// The chosen share groups of the source, from each list that the follower of consumer groups reads until they are taken.
+pub(crate) type ListedShares = Rc<RefCell<Option<BTreeSet<String>>>>;
+
+/// The epoch of a share group that no member has joined.
+const UNUSED_EPOCH: i32 = 1;
+/// A value here stays if the source has none. It decides about the partitions that the group has not read there.
+const OFFSET_RESET_KEY: &str = "share.auto.offset.reset";
+
+type States = BTreeMap<PartitionName, ShareState>;
+
+/// What one pass leaves to the next.
+#[derive(Debug, Default)]
+pub(crate) struct Copied {
+    /// By group, the states of the source that need not be copied again.
+    stored: BTreeMap<String, States>,
+    /// By group, what its coordinator here has acknowledged, with the partition's leader epoch of that time.
+    written: BTreeMap<String, BTreeMap<PartitionName, (ShareState, LeaderEpoch)>>,
+    /// The oldest reading whose records have not all arrived.
+    waiting: Option<Reading>,
+}
+
+/// The states at the source that differed from those here at one time.
+#[derive(Debug, Default)]
+struct Reading {
+    topics: BTreeMap<TopicName, TopicId>,
+    groups: BTreeMap<String, States>,
+    /// Read after the states.
+    ends: Ends,
+}
+
+struct Pass<'a> {
+    source: &'a Cluster,
+    here: &'a Cluster,
+    scope: &'a Scope,
+    copied: &'a mut Copied,
+    /// Whether it is the one of a promotion.
+    is_last: bool,
+    /// What is not copied until somebody acts.
+    notes: Vec<String>,
+    /// What the next pass may not meet.
+    failure: Option<Failure>,
+}
+
+/// One pass over these groups of the mirror with this name. Returns what is not copied, and why.
+pub(crate) async fn follow(
+    (source, here): (&Cluster, &Cluster),
+    name: &str,
+    groups: &BTreeSet<String>,
+    copied: &mut Copied,
+) -> Result<Vec<String>, Failure> {
+    let has_work = !groups.is_empty() || !copied.written.is_empty();
+    let Some(scope) = has_work.then(|| active(here.handle(), name)).flatten() else {
+        copied.waiting = None;
+        return Ok(Vec::new());
+    };
+    let pass = Pass::new((source, here), &scope, copied, false);
+    Box::pin(pass.run(groups)).await
+}
+
+/// The same for the sealed topics of a promotion.
+pub(super) async fn finish(
+    clusters: (&Cluster, &Cluster),
+    scope: &Scope,
+    groups: &BTreeSet<String>,
+) -> Result<Vec<String>, Failure> {
+    let mut copied = Copied::default();
+    Box::pin(Pass::new(clusters, scope, &mut copied, true).run(groups)).await
+}
+
+impl Copied {
+    fn forget(&mut self, group: &str) {
+        self.stored.remove(group);
+        self.written.remove(group);
+    }
+}
+
+impl<'a> Pass<'a> {
+    const fn new(
+        (source, here): (&'a Cluster, &'a Cluster),
+        scope: &'a Scope,
+        copied: &'a mut Copied,
+        is_last: bool,
+    ) -> Self {
+        Self {
+            source,
+            here,
+            scope,
+            copied,
+            is_last,
+            notes: Vec::new(),
+            failure: None,
+        }
+    }
+
+    async fn run(mut self, groups: &BTreeSet<String>) -> Result<Vec<String>, Failure> {
+        for group in Vec::from_iter(self.copied.written.keys().cloned()) {
+            if let Err(failure) = Box::pin(self.follow_cuts(&group)).await {
+                self.fail(&group, failure);
+            }
+        }
+        let mut fresh = Reading {
+            topics: self.scope.topics.clone(),
+            ..Reading::default()
+        };
+        for group in groups {
+            match Box::pin(self.changes(group)).await {
+                Ok(states) if states.is_empty() => {}
+                Ok(states) => drop(fresh.groups.insert(group.clone(), states)),
+                Err(failure) => self.fail(group, failure),
+            }
+        }
+        let older = self.copied.waiting.take();
+        let older = older.filter(|it| it.topics == fresh.topics);
+        if !fresh.groups.is_empty() {
+            Box::pin(self.store_arrived(fresh, older)).await?;
+        }
+        self.failure.map_or(Ok(self.notes), Err)
+    }
+
+    fn fail(&mut self, group: &str, failure: Failure) {
+        use ErrorCode::{CoordinatorNotAvailable, RequestTimedOut};
+        let passes = match failure.code() {
+            Some(CoordinatorNotAvailable | RequestTimedOut) => true,
+            Some(_) => here::passes(&failure),
+            None => !failure.is_final(),
+        };
+        match passes {
+            true => self.failure = Some(failure),
+            false => (self.notes).push(format!("share group {group} is not copied: {failure}")),
+        }
+    }
+
+    /// Cuts the states of a group where the mirror has cut their logs, as other records take those offsets. A leader can not do
+    /// that for a state that no leader has written, and the source's state may have gone with the records.
+    async fn follow_cuts(&mut self, group: &str) -> Result<(), Failure> {
+        let (view, mut states) = (self.here.handle().view(), States::new());
+        for (key, (state, epoch)) in self.copied.written.get(group).into_iter().flatten() {
+            let topic = view.image.topic_by_name(key.0.as_str());
+            let topic = topic.filter(|_| self.scope.topics.contains_key(&key.0));
+            if let Some(cut) = topic.and_then(|it| it.cut_after(key.1, *epoch)) {
+                let mut state = state.clone();
+                state.cut(cut.end);
+                states.insert(key.clone(), state);
+            }
+        }
+        if states.is_empty() {
+            return Ok(());
+        }
+        self.copied.waiting = None;
+        self.check_unused(group).await?;
+        match self.copied.written.contains_key(group) {
+            true => self.set(group, states, &view).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Copies the settings of a group. Returns those of its states at the source that are not here.
+    async fn changes(&mut self, group: &str) -> Result<States, Failure> {
+        let known = self.starts(group).await?;
+        if known.is_empty() {
+            return Ok(States::new());
+        }
+        self.check_unused(group).await?;
+        self.copy_settings(group).await?;
+        let mut states = self.states(group, &known).await?;
+        // The group would read partitions that were added since its last member from offset 0. Here it can not tell them from others.
+        let view = self.here.handle().view();
+        let last: BTreeMap<_, _> = known.keys().cloned().into_btree();
+        for (name, last) in last {
+            let topic = view.image.topic_by_name(name.as_str());
+            let added = (0..).take(topic.map_or(0, |it| it.partitions.len()));
+            let added = added.map(PartitionIndex).filter(|it| *it > last);
+            states.extend(added.map(|it| ((name.clone(), it), ShareState::default())));
+        }
+        let stored = self.copied.stored.get(group);
+        states.retain(|key, state| stored.and_then(|it| it.get(key)) != Some(state));
+        Ok(states)
+    }
+
+    /// The topic id at the source and the start offset of each partition of the scope that the group knows.
+    async fn starts(
+        &self,
+        group: &str,
+    ) -> Result<BTreeMap<PartitionName, (TopicId, Offset)>, Failure> {
+        let (target, call) = (coordinator(group), calls::describe_share_offsets(group));
+        let answer = self.source.call(&target, &call).await?;
+        let check = |code| {
+            Failure::check(code, "read its offsets at the source")
+                .inspect_err(|_| self.source.forget(&target))
+        };
+        let mut known = BTreeMap::new();
+        (answer.groups.iter()).try_for_each(|it| check(it.error_code))?;
+        for topic in answer.groups.iter().flat_map(|it| &it.topics) {
+            let name = TopicName::new(&topic.topic_name).ok();
+            let is_ours = |it: &TopicName| self.scope.topics.get(it) == Some(&topic.topic_id);
+            let Some(name) = name.filter(is_ours) else {
+                continue;
+            };
+            for it in &topic.partitions {
+                // With a start offset, an error is about the lag only.
+                if it.start_offset < 0 {
+                    check(it.error_code)?;
+                }
+                let key = (name.clone(), PartitionIndex(it.partition_index));
+                known.insert(key, (topic.topic_id, Offset(it.start_offset)));
+            }
+        }
+        Ok(known)
+    }
+
+    /// Fails for a group that members have used here, as a copy would repeat their jobs. On the way back an idle one gives way.
+    async fn check_unused(&mut self, group: &str) -> Result<(), Failure> {
+        let call = calls::share_group_use(group);
+        let code = |it: &Result<_, BrokerError>| it.as_ref().err().map_or(0, |it| it.code);
+        let found = (self.here)
+            .call_with_retries(&coordinator(group), &call, code)
+            .await;
+        let is_used = match found {
+            Ok(Ok((epoch, members))) => {
+                members > 0 || (epoch > UNUSED_EPOCH && !self.scope.writer.replaces)
+            }
+            Err(failure) if failure.code() != Some(ErrorCode::GroupIdNotFound) => {
+                return Err(failure);
+            }
+            Ok(Err(_)) | Err(_) => {
+                self.copied.forget(group);
+                false
+            }
+        };
+        if is_used {
+            self.copied.forget(group);
+            let why = "members have used it in this cluster. To have it copied, delete it here";
+            return Err(Failure::Refused(ErrorCode::NonEmptyGroup, why.to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn copy_settings(&mut self, group: &str) -> Result<(), Failure> {
+        let call = calls::describe_configs(&[ConfigResource::Group(group.to_owned())], &[]);
+        let answer = self.source.call(&Target::Any, &call).await?.remove(group);
+        let wanted = match answer.unwrap_or(Err(BrokerError::LEFT_OUT)) {
+            Ok(values) => values.own,
+            Err(it) if it.code == ErrorCode::GroupAuthorizationFailed.code() => {
+                self.notes.push(format!(
+                    "the settings of share group {group} are not copied, so a delay would not hold here. Give the mirror's user DescribeConfigs on the group"
+                ));
+                return Ok(());
+            }
+            Err(it) => return Err(Failure::refused(it.code, "read its settings at the source")),
+        };
+        let view = self.here.handle().view();
+        let present = view.image.group_configs(group).cloned().unwrap_or_default();
+        let new = (wanted.iter()).filter(|(key, value)| present.get(*key) != Some(value));
+        let old =
+            (present.keys()).filter(|it| !wanted.contains_key(*it) && *it != OFFSET_RESET_KEY);
+        let edits = new.map(|(key, value)| (key.clone(), Some(value.clone())));
+        let mut edits: ConfigEdits = edits.chain(old.map(|it| (it.clone(), None))).collect();
+        edits.retain(|(key, _)| !key.starts_with("consumer.") && !key.starts_with("streams."));
+        if edits.is_empty() || self.alter(group, edits.clone()).await?.is_none() {
+            return Ok(());
+        }
+        // The others need not be lost with a value that this cluster does not allow.
+        for edit in edits {
+            let key = edit.0.clone();
+            let refusal = self.alter(group, vec![edit]).await?;
+            let note = |why| format!("{key} of share group {group} is not copied: {why}");
+            self.notes.extend(refusal.map(note));
+        }
+        Ok(())
+    }
+
+    /// Returns why this cluster does not allow the values, if so.
+    async fn alter(&self, group: &str, edits: ConfigEdits) -> Result<Option<String>, Failure> {
+        use ErrorCode::{InvalidConfig, InvalidRequest, PolicyViolation, UnsupportedVersion};
+        let call = calls::alter_configs(&[(ConfigResource::Group(group.to_owned()), edits)], false);
+        let answer = self.here.call(&Target::Any, &call).await?.remove(group);
+        let Err(error) = answer.unwrap_or(Err(BrokerError::LEFT_OUT)) else {
+            return Ok(None);
+        };
+        let what = format_args!("change the settings of group {group}");
+        let failure = Failure::refused(error.code, what);
+        match failure.code() {
+            Some(InvalidConfig | InvalidRequest | PolicyViolation | UnsupportedVersion) => {
+                Ok(Some(error.message.unwrap_or_else(|| failure.to_string())))
+            }
+            Some(_) | None => Err(Failure::Lost(failure.to_string())),
+        }
+    }
+
+    /// The states of the partitions from which the group has fetched. It fences no leader.
+    async fn states(
+        &mut self,
+        group: &str,
+        known: &BTreeMap<PartitionName, (TopicId, Offset)>,
+    ) -> Result<States, Failure> {
+        let started = known.iter().filter(|(_, it)| it.1 >= Offset::ZERO);
+        let starts = started
+            .clone()
+            .map(|(key, it)| (key.clone(), ShareState::at(it.1)));
+        let mut states: States = starts.into_btree();
+        let mut unread: BTreeMap<_, _> =
+            started.map(|(key, it)| ((it.0, key.1.0), key)).into_btree();
+        let mut is_refused = false;
+        // Each node answers for the partitions whose state it keeps.
+        for node in self.source.nodes().await? {
+            let (node, keys) = (Target::Broker(node), Vec::from_iter(unread.keys().copied()));
+            if keys.is_empty() {
+                break;
+            }
+            let call = calls::read_share_state(group, &keys, LeaderEpoch::NONE);
+            let answers = self.source.call(&node, &call).await;
+            is_refused |= matches!(answers, Err(Failure::Unsupported(_)));
+            for (key, mut answer) in answers.unwrap_or_default() {
+                // Kafka 4.4 refuses a read without a leader epoch. The stored one fences nobody either.
+                if answer.error_code == ErrorCode::InvalidRequest.code() {
+                    let call = calls::share_leader_epoch(group, key);
+                    let epoch = self
+                        .source
+                        .call(&node, &call)
+                        .await?
+                        .unwrap_or(LeaderEpoch(0));
+                    let call = calls::read_share_state(group, &[key], epoch.max(LeaderEpoch(0)));
+                    answer = (self.source.call(&node, &call).await?.remove(&key)).unwrap_or(answer);
+                }
+                is_refused |= answer.error_code == ErrorCode::ClusterAuthorizationFailed.code();
+                if let Some(state) = ShareState::of_answer(&answer) {
+                    states.extend(unread.remove(&key).map(|it| (it.clone(), state)));
+                }
+            }
+        }
+        if is_refused {
+            self.notes.push(format!(
+                "only the start offsets of share group {group} are copied, so finished and cancelled records behind them would come again. Give the mirror's user ClusterAction on the cluster"
+            ));
+        } else if !unread.is_empty() {
+            let why = format!(
+                "a coordinator of the state of share group {group} does not answer at the source"
+            );
+            return Err(Failure::Unreachable(why));
+        }
+        Ok(states)
+    }
+
+    /// Stores the newest reading whose records are here, and keeps one for the next pass.
+    async fn store_arrived(
+        &mut self,
+        mut fresh: Reading,
+        older: Option<Reading>,
+    ) -> Result<(), Failure> {
+        let ends = source::all_ends(self.source, self.scope).await;
+        fresh.ends = ends.map_err(Failure::Unreachable)?;
+        if self.has_arrived(&fresh.ends).await {
+            self.store(fresh.groups, &fresh.ends, true).await;
+            return Ok(());
+        }
+        let mut firsts = fresh.groups.clone();
+        self.copied.waiting = match older {
+            Some(mut older) if self.has_arrived(&older.ends).await => {
+                older.groups.retain(|it, _| fresh.groups.contains_key(it));
+                self.store(older.groups, &older.ends, true).await;
+                Some(fresh)
+            }
+            older => older.or(Some(fresh)),
+        };
+        firsts.retain(|group, states| {
+            let stored = self.copied.stored.get(group);
+            states.retain(|key, _| stored.is_none_or(|it| !it.contains_key(key)));
+            !states.is_empty()
+        });
+        if !firsts.is_empty() {
+            let ends = self
+                .ends_here(&firsts)
+                .await
+                .map_err(Failure::Unreachable)?;
+            self.store(firsts, &ends, false).await;
+        }
+        Ok(())
+    }
+
+    async fn has_arrived(&self, ends: &Ends) -> bool {
+        let passed = here::has_passed(self.here.handle(), self.here, ends, |it| it.last_stable);
+        passed.await.is_ok()
+    }
+
+    /// The high watermarks here of the partitions of these states, if their records are those of the source.
+    async fn ends_here(&self, groups: &BTreeMap<String, States>) -> Result<Ends, String> {
+        let names = Vec::from_iter(self.scope.topics.keys().cloned());
+        let topics = self.here.topics(Some(&names)).await?;
+        let topics: BTreeMap<_, _> = topics.iter().map(|it| (&it.name, it)).into_btree();
+        let keys: BTreeSet<_> = groups.values().flat_map(States::keys).into_btree();
+        let partitions = keys
+            .iter()
+            .filter_map(|it| Some((*topics.get(&it.0)?, it.1)));
+        let ends = source::ends(self.here, partitions).await?;
+        here::has_passed(self.here.handle(), self.here, &ends, |it| it.high_watermark).await?;
+        Ok(ends)
+    }
+
+    /// Gives the groups these states, cut to `ends`. Unless `is_whole`, a state that this shortens is still to be copied.
+    async fn store(&mut self, groups: BTreeMap<String, States>, ends: &Ends, is_whole: bool) {
+        for (group, mut states) in groups {
+            let now = || active(self.here.handle(), &self.scope.name);
+            if !self.is_last && now().is_none_or(|it| it.topics != self.scope.topics) {
+                return;
+            }
+            let view = self.here.handle().view();
+            states.retain(|key, _| {
+                let topic = view.image.topic_by_name(key.0.as_str());
+                ends.contains_key(key) && topic.is_some_and(|it| it.partition(key.1).is_some())
+            });
+            let mut shortened = states.clone();
+            for (key, state) in &mut shortened {
+                state.cut(ends.get(key).copied().unwrap_or_default());
+            }
+            match Box::pin(self.set(&group, shortened.clone(), &view)).await {
+                Ok(()) => {
+                    let stored = self.copied.stored.entry(group).or_default();
+                    stored.extend(if is_whole { states } else { shortened });
+                }
+                Err(failure) => {
+                    self.copied.stored.remove(&group);
+                    self.fail(&group, failure);
+                }
+            }
+        }
+    }
+
+    /// The states are about the logs as `view` has them.
+    async fn set(
+        &mut self,
+        group: &str,
+        states: States,
+        view: &ClusterView,
+    ) -> Result<(), Failure> {
+        let named = (states.iter()).map(|(key, it)| (key.0.as_str(), key.1.0, it.clone()));
+        for call in set_calls(group, named.collect()) {
+            let code = |errors: &Vec<BrokerError>| errors.first().map_or(0, |it| it.code);
+            let target = coordinator(group);
+            self.here.call_with_retries(&target, &call, code).await?;
+        }
+        let written = self.copied.written.entry(group.to_owned()).or_default();
+        for (key, state) in states {
+            let topic = view.image.topic_by_name(key.0.as_str());
+            let epoch = topic.and_then(|it| Some(it.partition(key.1)?.leader_epoch));
+            written.extend(epoch.map(|it| (key, (state, it))));
+        }
+        Ok(())
+    }
+}
+
+fn coordinator(group: &str) -> Target {
+    Target::Group(group.to_owned())
+}

@@ -1,0 +1,399 @@
+"""Jobs that wait, in a backup, behind a mirror, in a bucket, and beside the last release."""
+
+import json
+import shutil
+import struct
+import subprocess
+from itertools import product
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Producer
+
+from backup.backups import backup, read_snapshot, write_snapshot
+from mirror.mirrors import QUICK_KAFKA, Mirror
+from queues.jobs import DELAY, HOUR_MS, ORDER, backoff, finish, get, jobs, look, stored, wait_stored
+from queues.sharing import ACCEPT, INVALID_REQUEST, RELEASE, Member, Queue, try_fetch
+from queues.test_share_backup import Restored, work_on
+from remote.remotes import TIERED, wait_uploaded, with_bucket
+from security.acls import AUTHORIZER, Acl, grant
+from support.batches import now_ms
+from support.clusters import Cluster
+from support.commands import json_of, output_of, said_by
+from support.deadline import PATIENCE_S, wait_until, watch
+from support.exchange import Peer, error_codes
+from support.harness import SMALL, Broker, KafkaBroker, server_binary
+from support.serving import scratch, serve
+from upgrade.conftest import program_of
+from upgrade.versions import install, report, wait_marked, wait_raisable
+
+pytestmark = [pytest.mark.kafka_tools, pytest.mark.chronik_only]
+
+QUICK = {
+    "group.share.assignment.interval.ms": "0",
+    "offsets.topic.num.partitions": "1",
+    "share.coordinator.state.topic.num.partitions": "1",
+}
+NODE = SMALL | QUICK
+LEVEL_2 = NODE | {"chronik.version.initial": "2"}
+SETTINGS: dict[str, object] = {DELAY: HOUR_MS, ORDER: "key"} | backoff(HOUR_MS)
+BACKED_OFF, BLOCKED, FINISHED, WAITING, CANCELLED, ALSO_WAITING, UNFINISHED = range(7)
+
+
+@pytest.fixture
+def release() -> Path:
+    """0.3.0, which knows feature version 2."""
+    return program_of(2)
+
+
+def with_jobs(broker: Broker, topic: str) -> tuple[Queue, int]:
+    """A group without members that has a job of each kind, and the timestamp of those that wait."""
+    queue, written_ms = Queue(broker.bootstrap, topic, settings=SETTINGS), now_ms()
+    times = [written_ms if WAITING <= offset <= ALSO_WAITING else written_ms - 2 * HOUR_MS for offset in range(7)]
+    queue.append(jobs(times, [b"a", b"a", b"b", b"c", b"d", b"e", b"f"]))
+    member = Member(queue)
+    assert get(member, 2) == {BACKED_OFF: 1, FINISHED: 1}
+    assert member.acknowledge((BACKED_OFF, BACKED_OFF, RELEASE), (FINISHED, FINISHED, ACCEPT)) == 0
+    wait_stored(queue, waiting=3)
+    member.leave()
+    cancel = ("--topic", topic, "--partition", 0, "--offsets", CANCELLED, "--execute")
+    output_of(broker.bootstrap, "group", "cancel", queue.group, *cancel)
+    wait_stored(queue, waiting=2)
+    return queue, written_ms
+
+
+def make_due(queue: Queue, written_ms: int) -> int:
+    """Shortens the delay, so that records of this time are due in a second. Returns when."""
+    due_ms = now_ms() + 1_000
+    Queue.configure(queue, {DELAY: due_ms - written_ms})
+    return due_ms
+
+
+def work_off(broker: Broker, topic: str, written_ms: int) -> None:
+    """The group goes on where `with_jobs` has left it."""
+    queue = Restored(broker.bootstrap, topic)
+    assert queue.own_settings().items() >= {key: str(value) for key, value in SETTINGS.items()}.items()
+    member = Member(queue)
+    assert finish(member, 1) == [UNFINISHED]
+    look(member, 2)
+    due_ms = make_due(queue, written_ms)
+    first = get(member, 1)
+    assert now_ms() >= due_ms and first == {WAITING: 1}
+    assert member.acknowledge((WAITING, WAITING, ACCEPT)) == 0
+    assert finish(member, 1) == [ALSO_WAITING]
+    look(member, 0)
+    # A load waits no longer than the back-off of that time.
+    Queue.configure(queue, backoff(0))
+    broker.restart()
+    member.vanish()
+    assert get(member) == {BACKED_OFF: 2}
+    assert member.acknowledge((BACKED_OFF, BACKED_OFF, ACCEPT)) == 0
+    assert finish(member, 1) == [BLOCKED]
+    watch("the end of all jobs", queue.offsets, lambda it: it == {0: (7, 0)})
+    assert stored(queue).expired == 0
+
+
+def assert_only_the_start_offset(broker: Broker, topic: str) -> None:
+    """The finished job comes again, and the cancelled one waits with the others."""
+    member = Member(Restored(broker.bootstrap, topic))
+    assert sorted(finish(member, 4)) == [BACKED_OFF, BLOCKED, FINISHED, UNFINISHED]
+    look(member, 3)
+
+
+def mirror_to(source: Broker, target: Broker, topic: str, **state: int) -> Mirror:
+    """Returns once the target has the group with this state."""
+    mirror = Mirror(topic, source, target)
+    mirror.create()
+    mirror.wait_for(state="copying")
+    copy = Restored(target.bootstrap, topic)
+    wait_until("the group", PATIENCE_S, lambda: copy.offsets().get(0, (-1, 0))[0] >= 0)
+    wait_stored(copy, **state)
+    return mirror
+
+
+def test_a_restore_brings_back_jobs_of_every_kind(start_broker, topic: str, tmp_path: Path) -> None:
+    source, target = start_broker(NODE), start_broker(NODE)
+    _queue, written_ms = with_jobs(source, topic)
+
+    assert json_of(source.bootstrap, "backup", "create", tmp_path)["notes"] == []
+    assert json_of(target.bootstrap, "backup", "restore", tmp_path)["notes"] == []
+
+    work_off(target, topic, written_ms)
+
+
+def test_a_restore_says_when_waiting_jobs_come_at_once(start_broker, topic: str, tmp_path: Path) -> None:
+    source, low, target = start_broker(NODE), start_broker(LEVEL_2), start_broker(NODE)
+    with_jobs(source, topic)
+    backup("create", tmp_path, brokers=source.bootstrap)
+
+    notes = " ".join(json_of(low.bootstrap, "backup", "restore", tmp_path)["notes"])
+
+    assert "at once" in notes and "below feature version 3" in notes
+    assert sorted(finish(Member(Restored(low.bootstrap, topic)), 7)) == list(range(7))
+    write_snapshot(tmp_path, read_snapshot(tmp_path, 1) | {"group_settings": {}})
+    (note,) = json_of(target.bootstrap, "backup", "restore", tmp_path)["notes"]
+    assert "has no delay here" in note and DELAY in note
+    assert sorted(finish(Member(Restored(target.bootstrap, topic)), 5)) == [0, 1, WAITING, ALSO_WAITING, UNFINISHED]
+
+
+def test_a_restore_keeps_the_front_of_a_state_that_no_record_holds(start_broker, topic: str, tmp_path: Path) -> None:
+    source, target = start_broker(NODE), start_broker(NODE)
+    queue = Queue(source.bootstrap, topic)
+    queue.fill(32, 1_000)
+    assert finish(Member(queue), 1) == [0]
+    backup("create", tmp_path, brokers=source.bootstrap)
+    snapshot = read_snapshot(tmp_path, 1)
+    # Every other record is finished, and the rest was delivered once.
+    ranges = [{"first": it, "end": it + 1, "state": it % 2 * 2, "deliveries": 1} for it in range(32_000)]
+    snapshot["share_groups"][0]["partitions"][0] |= {"start": 0, "ranges": ranges}
+    write_snapshot(tmp_path, snapshot)
+
+    backup("restore", tmp_path, brokers=target.bootstrap)
+
+    assert Restored(target.bootstrap, topic).offsets() == {0: (0, 32_000 - 7_000)}
+
+
+def test_the_commands_of_the_release_take_no_waiting_job_for_a_finished_one(
+    start_broker, release: Path, topic: str, tmp_path: Path
+) -> None:
+    source = start_broker(NODE)
+    with_jobs(source, topic)
+    for name, creates, restores in (("old", release, server_binary()), ("new", server_binary(), release)):
+        target = start_broker(NODE)
+        for program, verb, broker in ((creates, "create", source), (restores, "restore", target)):
+            words = [str(program), "backup", verb, str(tmp_path / name), "--brokers", broker.bootstrap]
+            subprocess.run(words, check=True, timeout=PATIENCE_S)
+        (partition,) = read_snapshot(tmp_path / name, 1)["share_groups"][0]["partitions"]
+        assert (partition["start"], partition["ranges"], "progress" in partition) == (0, [], name == "new")
+        assert_only_the_start_offset(target, topic)
+
+
+@pytest.mark.parametrize("properties", [NODE, LEVEL_2], ids=["level-3", "level-2"])
+def test_a_supplement_comes_only_in_its_own_tag_and_at_its_level(
+    start_broker, properties: dict[str, str], topic: str
+) -> None:
+    queue = Queue(start_broker(properties).bootstrap, topic)
+    # No ranges, stretches or cancelled spans, and five records that were given up.
+    progress = struct.pack(">BBqqB?qqq", 1, 1, 0, 0, 1, False, 5, 0, 0)
+
+    def alter(tag: int, raw: bytes) -> int:
+        topics = [{"topicName": topic, "partitions": [{"partitionIndex": 0, "startOffset": 0, f"tag {tag}": raw}]}]
+        answer = queue.ask("AlterShareGroupOffsets", queue.coordinator, groupId=queue.group, topics=topics)
+        return max(error_codes(answer))
+
+    assert alter(10_000, progress) == INVALID_REQUEST
+    assert alter(10_001, progress[:-1]) == (INVALID_REQUEST if properties is NODE else 0)
+    assert alter(10_001, progress) == 0
+    assert stored(queue).given_up == (5 if properties is NODE else 0)
+
+
+def test_a_failover_delivers_each_waiting_job_on_time(start_broker, topic: str) -> None:
+    source, target = start_broker(NODE), start_broker(NODE)
+    _queue, written_ms = with_jobs(source, topic)
+    mirror = mirror_to(source, target, topic, waiting=2)
+
+    source.kill9()
+    mirror.run("failover", "--accept-data-loss")
+
+    work_off(target, topic, written_ms)
+
+
+def test_a_mirror_follows_a_share_group_up_to_its_promotion(start_broker, topic: str) -> None:
+    source, target = start_broker(NODE), start_broker(NODE)
+    queue = Queue(source.bootstrap, topic, settings={"share.delivery.count.limit": 7})
+    queue.produce(6)
+    member = Member(queue)
+    assert finish(member, 2) == [0, 1]
+    mirror = mirror_to(source, target, topic)
+    copy = Restored(target.bootstrap, topic)
+
+    assert finish(member, 2) == [2, 3]
+    output_of(source.bootstrap, "config", "delete", "--group", queue.group, "share.delivery.count.limit")
+
+    watch("the copied state", copy.offsets, lambda it: it == {0: (4, 2)})
+    watch("the copied settings", copy.own_settings, lambda it: it == {"share.auto.offset.reset": "earliest"})
+    mirror.run("pause")
+    assert finish(member, 1) == [4]
+    member.leave()
+    mirror.run("resume")
+    mirror.run("promote", "--all")
+    assert get(Member(copy)) == {5: 1}
+
+
+def test_the_first_state_does_not_wait_for_an_open_transaction_and_later_ones_do(
+    three_nodes: Cluster, start_broker, topic: str
+) -> None:
+    queue, target = Queue(three_nodes.bootstrap, topic, 3), start_broker(NODE)
+    queue.fill(1, 4)
+    members = [Member(queue, partition) for partition in range(3)]
+    assert [finish(member, 1) for member in members] == [[0]] * 3
+    producer = Producer({"bootstrap.servers": three_nodes.bootstrap, "transactional.id": topic})
+    producer.init_transactions(PATIENCE_S)
+    producer.begin_transaction()
+    producer.produce(topic, b"open", partition=0)
+    assert producer.flush(PATIENCE_S) == 0
+
+    mirror_to(three_nodes.nodes[0], target, topic)
+
+    copy = Restored(target.bootstrap, topic, 3)
+    starts = lambda: [start for start, _lag in copy.offsets().values()]
+    watch("the first states", starts, lambda it: it == [1, 1, 1])
+    assert finish(members[1], 1) == [1]
+    # Each pass reads the states after the settings, so one has seen the new state once the next has begun.
+    for limit in ("3", "4"):
+        queue.configure({"share.delivery.count.limit": limit})
+        watch("the setting", copy.own_settings, lambda it, limit=limit: it.get("share.delivery.count.limit") == limit)
+    assert starts() == [1, 1, 1]
+    producer.commit_transaction(PATIENCE_S)
+    watch("the later state", starts, lambda it: it == [1, 2, 1])
+
+
+def test_a_failover_delivers_the_jobs_that_took_the_offsets_of_lost_ones(
+    start_broker, topic: str, tmp_path: Path
+) -> None:
+    source, target = start_broker(NODE), start_broker(NODE)
+    queue = Queue(source.bootstrap, topic)
+    queue.produce(2)
+    source.stop()
+    shutil.copytree(source.data_dir, tmp_path / "earlier")
+    source.start()
+    queue.produce(4)
+    assert len(finish(Member(queue), 6)) == 6
+    mirror = mirror_to(source, target, topic)
+    copy = Restored(target.bootstrap, topic)
+    watch("the copied state", copy.offsets, lambda it: it == {0: (6, 0)})
+    mirror.run("pause")
+
+    # The source loses four records and the group. The second start gives it an epoch that the copy does not have.
+    source.kill9()
+    shutil.rmtree(source.data_dir)
+    shutil.copytree(tmp_path / "earlier", source.data_dir)
+    source.start()
+    source.restart()
+    queue.produce(5)
+    mirror.run("resume")
+
+    mirror.assert_equal_logs()
+    watch("the cut state", copy.offsets, lambda it: it == {0: (2, 5)})
+    mirror.run("failover", "--accept-data-loss")
+    assert finish(Member(copy), 5) == [2, 3, 4, 5, 6]
+
+
+def test_a_share_group_moves_from_kafka(request: pytest.FixtureRequest, start_broker, topic: str) -> None:
+    source, target = serve(request, KafkaBroker(scratch(request), QUICK_KAFKA | QUICK)), start_broker(NODE)
+    member = work_on(Queue(source.bootstrap, topic, settings={"share.delivery.count.limit": 7}))
+    mirror = mirror_to(source, target, topic)
+    assert member.acknowledge((2, 3, ACCEPT)) == 0
+    member.leave()
+
+    mirror.run("promote", "--all")
+
+    copy = Restored(target.bootstrap, topic)
+    assert copy.own_settings()["share.delivery.count.limit"] == "7"
+    assert list(get(Member(copy))) == [6, 8, 9]
+
+
+def test_a_mirror_leaves_a_share_group_alone_that_was_used_here(start_broker, topic: str) -> None:
+    source, target = start_broker(NODE), start_broker(NODE)
+    queue = Queue(source.bootstrap, topic)
+    queue.produce(6)
+    there = Member(queue)
+    assert finish(there, 1) == [0]
+    mirror = mirror_to(source, target, topic)
+    copy = Restored(target.bootstrap, topic)
+    here = Member(copy)
+    assert finish(here, 4) == [1, 2, 3, 4]
+    here.leave()
+
+    assert finish(there, 1) == [1]
+    there.leave()
+
+    watch("a note", lambda: mirror.run("status"), lambda it: "members have used it in this cluster" in it)
+    mirror.run("promote", "--all")
+    assert copy.offsets() == {0: (5, 1)}
+
+
+def test_without_cluster_action_a_mirror_copies_start_offsets_and_says_so(start_broker, topic: str) -> None:
+    source = start_broker(NODE | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"})
+    target = start_broker(NODE)
+    with_jobs(source, topic)
+    admin = Peer(source)
+    # The first ACL on the cluster takes all other rights on it away.
+    grant(admin, Acl("ANONYMOUS", "DescribeConfigs", "Cluster"), Acl("ANONYMOUS", "Describe", "Cluster"))
+    admin.close()
+
+    mirror = mirror_to(source, target, topic, waiting=0)
+
+    status = watch("a note", lambda: mirror.run("status"), lambda it: "only the start offsets" in it)
+    assert "ClusterAction" in status
+    mirror.run("failover", "--accept-data-loss")
+    assert_only_the_start_offset(target, topic)
+
+
+def test_jobs_wait_in_the_bucket_over_a_restart(start_broker, tmp_path: Path) -> None:
+    broker = start_broker(with_bucket(tmp_path / "bucket") | QUICK)
+    queue = Queue(broker.bootstrap, "jobs", settings={DELAY: HOUR_MS}, config=TIERED)
+    member, written_ms = Member(queue), now_ms()
+    # Each batch is an object of its own, and the middle one has no job that waits.
+    for times in ([written_ms, 1] * 50, [1] * 100, [1, written_ms] * 50):
+        queue.append(jobs([max(it, written_ms - 2 * HOUR_MS) for it in times], size=300))
+        wait_uploaded(broker.bootstrap, "jobs")
+    waiting = [*range(0, 100, 2), *range(201, 300, 2)]
+    assert sorted(finish(member, 200)) == sorted(set(range(300)) - set(waiting))
+    look(member, 100)
+
+    broker.kill9()
+    broker.start()
+    member.vanish()
+
+    look(member, 100)
+    due_ms = make_due(queue, written_ms)
+    assert get(member, 1) == {0: 1} and now_ms() >= due_ms
+    assert sorted(finish(member, 99)) == waiting[1:]
+    assert wait_stored(queue, waiting=0).expired == 0
+    (status,) = json.loads(output_of(broker.bootstrap, "remote", "status", "--output=json"))["topics"]
+    assert status["partitions"][0]["local_start"] == 300
+
+
+def test_delays_wait_for_the_raise_and_back_offs_go_on_beside_the_release(
+    cluster: Cluster, release: Path, topic: str
+) -> None:
+    old, new = cluster.nodes[0], cluster.nodes[1]
+    install(old, release)
+    cluster.start(QUICK | {"chronik.version.initial": "2", "share.coordinator.state.topic.num.partitions": "3"})
+    queue = Queue(cluster.bootstrap, topic, 3, backoff(500))
+    cluster.wait_healed(topic)
+
+    def assert_refused(*wordings: str) -> None:
+        for node, (key, value) in product((old, new), ((DELAY, 0), (ORDER, "key"))):
+            said = said_by(node.bootstrap, "config", "set", "--group", queue.group, f"{key}={value}", status=1)
+            assert key in said and any(words in said for words in wordings), said
+
+    # The controller decides, and it may be the old node.
+    assert_refused("upgrade --finalize", "Unknown group config name")
+    # Each node leads one of the partitions.
+    for partition in range(3):
+        queue.produce(1, partition)
+        member = Member(queue, partition)
+        assert get(member) == {0: 1}
+        released_ms = now_ms()
+        assert member.acknowledge((0, 0, RELEASE)) == 0
+        assert get(member) == {0: 2} and now_ms() >= released_ms + 500
+        assert member.acknowledge((0, 0, ACCEPT)) == 0
+        assert stored(queue, partition).size == 0
+        member.leave()
+
+    install(old, server_binary())
+    old.restart()
+    cluster.wait_in_sync(topic)
+    wait_raisable(cluster.bootstrap)
+    assert_refused("upgrade --finalize")
+    report(cluster.bootstrap, "--finalize")
+    wait_marked(cluster.nodes)
+    queue.configure({DELAY: HOUR_MS})
+    member, written_ms = Member(queue), now_ms()
+    queue.append(jobs([written_ms]))
+    look(member, 1)
+    assert try_fetch(member, 1) == {}
+    due_ms = make_due(queue, written_ms)
+    assert get(member) == {1: 1} and now_ms() >= due_ms
