@@ -21,11 +21,13 @@ Work = Callable[[Shell], None]
 
 
 def lints(shell: Shell) -> None:
-    """All linters, the links in doc comments, and the licences and bans of deny.toml."""
+    """All linters, the links in doc comments, the licences and bans of deny.toml, and GitHub's workflows."""
     tools.venv(shell)
     shell.run("cargo", "xtask", "check")
     deny = tools.from_conda_forge(shell, "deny", "cargo-deny=0.19", "cargo-deny")
     shell.run(deny, "--log-level=error", "check", "licenses", "bans", "sources")
+    actionlint = tools.from_conda_forge(shell, "actionlint", "actionlint=1.7", "actionlint")
+    shell.run(actionlint, *sorted(REPOSITORY.glob(".github/workflows/*.yml")))
 
 
 def unit(shell: Shell) -> None:
