@@ -85,7 +85,7 @@ OTHERS = (
         Subject.SHARES,
         "ShareFetch",
         "In version 1 or with `record_limit`, it waits at most 50 ms if other nodes lead partitions of its topics.",
-        "Such clients ask one node at a time, and would wait at each empty one.",
+        "librdkafka, and Java with `record_limit`, ask one node at a time, and would wait at each empty one.",
     ),
     Row(
         Subject.SHARES,

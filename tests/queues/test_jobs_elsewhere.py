@@ -1,6 +1,7 @@
 """Jobs that wait, in a backup, behind a mirror, in a bucket, and beside the last release."""
 
 import json
+import os
 import shutil
 import struct
 import subprocess
@@ -11,18 +12,21 @@ import pytest
 from confluent_kafka import Producer
 
 from backup.backups import backup, read_snapshot, write_snapshot
-from mirror.mirrors import QUICK_KAFKA, Mirror
+from mirror.cutovers import Relay
+from mirror.mirrors import QUICK_KAFKA, Logs, Mirror
+from mirror.moves import findings, subjects
 from queues.jobs import DELAY, HOUR_MS, ORDER, backoff, finish, get, jobs, look, stored, wait_stored
 from queues.sharing import ACCEPT, INVALID_REQUEST, RELEASE, Member, Queue, try_fetch
 from queues.test_share_backup import Restored, work_on
 from remote.remotes import TIERED, wait_uploaded, with_bucket
 from security.acls import AUTHORIZER, Acl, grant
-from support.batches import now_ms
+from support.batches import Batch, now_ms
 from support.clusters import Cluster
 from support.commands import json_of, output_of, said_by
 from support.deadline import PATIENCE_S, wait_until, watch
 from support.exchange import Peer, error_codes
 from support.harness import SMALL, Broker, KafkaBroker, server_binary
+from support.logs import LATEST
 from support.serving import scratch, serve
 from upgrade.conftest import program_of
 from upgrade.versions import install, report, wait_marked, wait_raisable
@@ -248,6 +252,29 @@ def test_the_first_state_does_not_wait_for_an_open_transaction_and_later_ones_do
     watch("the later state", starts, lambda it: it == [1, 2, 1])
 
 
+def test_an_early_failover_reports_no_uncopied_job_as_expired(start_broker, topic: str) -> None:
+    source, target = start_broker(NODE), start_broker(NODE)
+    queue, written_ms = Queue(source.bootstrap, topic, settings={DELAY: HOUR_MS}), now_ms()
+    for _batch in range(20):
+        queue.append(Batch((os.urandom(200_000),) * 2, first_timestamp=written_ms, timestamps=(written_ms,) * 2))
+    mirror = Mirror(topic, source, target)
+    mirror.create("--rate", "10K")
+    mirror.wait_for(state="copying")
+    wait_until("the first batch", PATIENCE_S, lambda: Logs(target).offset(topic, LATEST) > 0)
+    look(Member(queue), 40)
+    copy = Restored(target.bootstrap, topic)
+    wait_until("the group", PATIENCE_S, lambda: copy.offsets().get(0, (-1, 0))[0] >= 0)
+    assert wait_stored(copy, stretches=1).waiting < 40
+
+    source.kill9()
+    mirror.run("failover", "--accept-data-loss")
+
+    member = Member(copy)
+    make_due(copy, written_ms)
+    assert finish(member, 2) == [0, 1]
+    assert stored(copy).expired == 0
+
+
 def test_a_failover_delivers_the_jobs_that_took_the_offsets_of_lost_ones(
     start_broker, topic: str, tmp_path: Path
 ) -> None:
@@ -283,13 +310,18 @@ def test_a_share_group_moves_from_kafka(request: pytest.FixtureRequest, start_br
     source, target = serve(request, KafkaBroker(scratch(request), QUICK_KAFKA | QUICK)), start_broker(NODE)
     member = work_on(Queue(source.bootstrap, topic, settings={"share.delivery.count.limit": 7}))
     mirror = mirror_to(source, target, topic)
+    copy = Restored(target.bootstrap, topic)
+    # Kafka has no such key.
+    output_of(target.bootstrap, "config", "set", "--group", copy.group, f"{DELAY}=0")
+    refusals = source.stderr().count("leader epoch is negative")
     assert member.acknowledge((2, 3, ACCEPT)) == 0
     member.leave()
+    watch("the copied state", copy.offsets, lambda it: it[0][0] == 6)
+    assert source.stderr().count("leader epoch is negative") == refusals > 0
 
     mirror.run("promote", "--all")
 
-    copy = Restored(target.bootstrap, topic)
-    assert copy.own_settings()["share.delivery.count.limit"] == "7"
+    assert copy.own_settings().items() >= {"share.delivery.count.limit": "7", DELAY: "0"}.items()
     assert list(get(Member(copy))) == [6, 8, 9]
 
 
@@ -309,8 +341,64 @@ def test_a_mirror_leaves_a_share_group_alone_that_was_used_here(start_broker, to
     there.leave()
 
     watch("a note", lambda: mirror.run("status"), lambda it: "members have used it in this cluster" in it)
-    mirror.run("promote", "--all")
+    assert f"Note: share group {queue.group} is not copied" in mirror.run("promote", "--all")
     assert copy.offsets() == {0: (5, 1)}
+
+
+class Deaf(Relay):
+    """It hangs up in place of the answers to one API."""
+
+    api, has_hung_up = -1, False
+
+    def change(self, request: bytes, answer: bytes) -> bytes | None:
+        if int.from_bytes(request[4:6]) != self.api:
+            return answer
+        self.has_hung_up = True
+        return None
+
+
+@pytest.mark.parametrize(
+    ("api", "note", "offsets"),
+    [(84, "only the start offsets of share group", [6, 7, 8, 9]), (90, "may repeat or skip jobs", [2, 3, 6, 8, 9])],
+    ids=["ReadShareGroupState", "DescribeShareGroupOffsets"],
+)
+def test_a_promotion_goes_on_without_a_state_that_stays_unreadable(
+    start_broker, topic: str, api: int, note: str, offsets: list[int]
+) -> None:
+    source, target = start_broker(NODE), start_broker(NODE)
+    with Deaf(source) as relay:
+        source.properties = source.properties | {"advertised.listeners": f"PLAINTEXT://{relay.address}"}
+        source.restart()
+        member = work_on(Queue(source.bootstrap, topic))
+        mirror, copy = mirror_to(source, target, topic), Restored(target.bootstrap, topic)
+        watch("the copied state", copy.offsets, lambda it: it == {0: (2, 5)})
+        relay.api = api
+        wait_until("a pass that fails", PATIENCE_S, lambda: relay.has_hung_up)
+        assert member.acknowledge((2, 3, ACCEPT)) == 0
+        member.leave()
+
+        assert note in mirror.run("promote", "--all")
+
+    assert list(get(Member(copy))) == offsets
+
+
+def test_a_check_finds_the_permissions_that_share_groups_lack(start_broker, topic: str) -> None:
+    source = start_broker(NODE | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"})
+    target, queue = start_broker(NODE), Queue(source.bootstrap, topic)
+    work_on(queue).leave()
+    Queue(source.bootstrap, "other")
+    assert not [it for it in findings(target, source.bootstrap) if it["check"] in ("rights", "groups")]
+    admin = Peer(source)
+    on_cluster = [Acl("ANONYMOUS", it, "Cluster") for it in ("DescribeConfigs", "Alter")]
+    grant(admin, Acl("ANONYMOUS", "Describe", "Group", queue.group), *on_cluster)
+    admin.close()
+
+    found = findings(target, source.bootstrap, status=3)
+
+    assert subjects(found, "problem", "rights", "lacks DescribeConfigs on groups") == [queue.group]
+    assert subjects(found, "problem", "rights", "lacks ClusterAction on the cluster") == []
+    found = findings(target, source.bootstrap, "--topic", "other", status=3)
+    assert not [it for it in found if it["check"] == "rights"]
 
 
 def test_without_cluster_action_a_mirror_copies_start_offsets_and_says_so(start_broker, topic: str) -> None:

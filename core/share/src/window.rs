@@ -118,10 +118,11 @@ impl Windows {
         Some(window)
     }
 
-    /// Whether there is none.
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    /// Drops all windows, unless they may stay. That is asked only if there are any.
+    pub fn clear_unless(&mut self, may_stay: impl FnOnce() -> bool) {
+        if !self.0.is_empty() && !may_stay() {
+            self.0.clear();
+        }
     }
 
     /// Takes the place of its owner's windows.

@@ -163,13 +163,38 @@ fn groups(cluster: &mut Cluster, topics: &[Topic]) -> Seen<Vec<Group>> {
             let offsets = known
                 .remove(&name)
                 .map_or_else(|| seen(cluster.committed(&name)), Ok);
+            let shared = (kind == "share").then(|| try_share_group(cluster, &name, &moved));
+            let (settings, state) = shared.unwrap_or((Ok(()), Ok(())));
             Group {
+                settings,
+                state,
                 has_offsets: offsets.map(|all| all.iter().any(|it| moved.contains(&it.topic))),
                 name,
                 kind,
             }
         });
     Ok(groups.collect())
+}
+
+/// Reads the settings and the state of a share group, unless it knows none of these topics.
+fn try_share_group(
+    cluster: &mut Cluster,
+    group: &str,
+    moved: &BTreeSet<&String>,
+) -> (Seen<()>, Seen<()>) {
+    let mut positions = match cluster.share_starts(group) {
+        Ok(positions) => positions,
+        Err(why) => return (Ok(()), Err(Unseen::Failed(why.to_string()))),
+    };
+    positions.retain(|_, it| moved.contains(&it.topic));
+    if positions.is_empty() {
+        return (Ok(()), Ok(()));
+    }
+    let state = (cluster.add_share_ranges(group, &mut positions)).map_err(|why| match why {
+        Cluster::LACKS_CLUSTER_ACTION => Unseen::Denied,
+        _ => Unseen::Failed(why.to_owned()),
+    });
+    (seen(cluster.settings(Owner::Group(group))).map(drop), state)
 }
 
 fn rules(cluster: &mut Cluster) -> Seen<Rules> {

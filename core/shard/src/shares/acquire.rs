@@ -192,9 +192,7 @@ impl Shares {
 
     /// Drops the batches that are kept for later fetches, if others wait for their memory.
     pub(crate) fn look_at_memory(&mut self, memory: &ShardMemory) {
-        if !self.windows.is_empty() && !memory.may_cache_reads() {
-            self.windows.clear();
-        }
+        self.windows.clear_unless(|| memory.may_cache_reads());
     }
 
     /// Adds to a loan what its share-partition has in its windows. Returns the offset that has to be read next, if one has.

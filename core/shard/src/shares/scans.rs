@@ -134,8 +134,7 @@ impl Shares {
         {
             show_all(kind, cx.now, &mut loaded.machine, &bounds, &mut window);
         }
-        // If the last waiting record has gone with this read, no scan follows that would drop the window.
-        if kind != ScanKind::Rebuild && cx.replicas.store.memory().may_cache_reads() {
+        if kind != ScanKind::Rebuild {
             self.windows.add(window);
             self.sweep_by(cx.now.mono.plus_ms(KEEP_MS));
         }

@@ -104,7 +104,9 @@ impl SharePartition {
                 (reread.span.clone(), Purpose::Rebuild(reread))
             }
             ScanKind::Due => {
-                let reread = self.follow_clock(wall_ms).filter(|_| self.room() > 0)?;
+                let reread = self
+                    .follow_clock(wall_ms)
+                    .filter(|_| self.room() > 0 || self.schedule.has_recount())?;
                 (reread.span.clone(), Purpose::Due(reread))
             }
             ScanKind::New => self.next_new(wall_ms)?,
@@ -213,7 +215,14 @@ impl SharePartition {
 
     fn follow_clock(&mut self, wall_ms: i64) -> Option<Reread> {
         let is_in_order = self.order.is_some() && !mutant!(NewRecordsPassDueOnes);
-        let (horizon_ms, stretches) = (self.horizon_ms(wall_ms), self.schedule.stretches());
+        // Without room, the count of waiting records still follows a cancel.
+        let only_counts = self.room() <= 0 && self.schedule.has_recount();
+        let horizon_ms = if only_counts {
+            i64::MIN
+        } else {
+            self.horizon_ms(wall_ms)
+        };
+        let stretches = self.schedule.stretches();
         let reread = self.schedule.follow_clock(horizon_ms, is_in_order);
         // A cursor that has only followed the clock needs no write: a new leader gets there by itself.
         if self.schedule.stretches() < stretches {

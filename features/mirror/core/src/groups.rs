@@ -97,6 +97,7 @@ pub async fn prepare(source: &Cluster, here: &Cluster, name: &str) -> Result<(),
 }
 
 /// Stores the last offsets of these topics, and the last state of their share groups. It opens no group, and may be repeated.
+/// Returns what is not copied of share groups, and why.
 ///
 /// The topics must be sealed and wholly copied. The entry that sealed them must have given the mirror a new version: then
 /// no copy of `follow` can come behind this one.
@@ -108,7 +109,7 @@ pub async fn finish(
     here: &Cluster,
     name: &str,
     topics: &[TopicName],
-) -> Result<(), Failure> {
+) -> Result<Vec<String>, Failure> {
     let handle = here.handle();
     let scope = Scope::of(handle, name, Phase::Sealed);
     let mut scope =
@@ -138,10 +139,7 @@ pub async fn finish(
     let mut answers = answers.into_values();
     answers.try_for_each(|it| it.map(drop))?;
     let sharing = source::share_groups(&listed, &scope);
-    for note in shares::finish((source, here), &scope, &sharing).await? {
-        handle.warn(format!("mirror {name}: {note}"));
-    }
-    Ok(())
+    shares::finish((source, here), &scope, &sharing).await
 }
 
 impl Scope {

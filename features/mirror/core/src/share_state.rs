@@ -71,6 +71,10 @@ impl ShareState {
             (it.first, it.end) = (it.first.max(self.start), it.end.min(end));
             it.first < it.end
         });
+        if self.supplement.stretches.iter().any(|it| end < it.span.end) {
+            // A load counts them again, and would report those that it does not find as expired.
+            self.supplement.waiting = self.supplement.waiting.min(1);
+        }
         self.supplement.cut(end);
     }
 
@@ -125,8 +129,6 @@ impl ShareState {
         else {
             return;
         };
-        // A load counts them again, and would report those that it does not find as expired.
-        self.supplement.waiting = self.supplement.waiting.min(1);
         let cancelled = std::mem::take(&mut self.supplement.cancelled);
         self.cut(end.max(self.start));
         self.supplement.cancelled = cancelled;
@@ -213,6 +215,15 @@ mod tests {
         );
         state.cut(Offset::ZERO);
         assert_eq!((state.to_text(), state), (None, ShareState::default()));
+    }
+
+    #[test]
+    fn a_cut_keeps_the_count_of_waiting_records_only_with_all_of_them() {
+        let mut state = waiting(10);
+        state.cut(Offset(10));
+        assert_eq!(state, waiting(10));
+        state.cut(Offset(9));
+        assert_eq!(state.supplement.waiting, 1);
     }
 
     #[test]

@@ -13,6 +13,9 @@ use crate::transfer::state::SharePartition;
 pub(crate) type Positions = BTreeMap<(TopicId, i32), SharePartition>;
 
 impl Cluster {
+    /// An error of [`Self::add_share_ranges`].
+    pub(crate) const LACKS_CLUSTER_ACTION: &str = "this user lacks ClusterAction on the cluster";
+
     /// The start offsets of a share group. That of a partition from which it has never fetched is negative.
     pub fn share_starts(&mut self, group: &str) -> ClientResult<Positions> {
         let what = &format!("read the offsets of share group {group}");
@@ -61,7 +64,7 @@ impl Cluster {
                     state = self.read_in_stored_epoch(node, group, key).unwrap_or(state);
                 }
                 if state.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-                    why = "this user lacks ClusterAction on the cluster";
+                    why = Self::LACKS_CLUSTER_ACTION;
                 }
                 if let Some((position, state)) =
                     positions.get_mut(&key).zip(ShareState::of_answer(&state))

@@ -54,9 +54,10 @@ impl Cursors {
         Some((next.span.start, before.cursor_ms))
     }
 
-    /// A pass may split a stretch where it begins, and where it has come to.
-    pub(super) const fn have_room_for_pass(&self) -> bool {
-        self.0.len() + 2 <= MAX_STRETCHES
+    /// A pass splits a stretch where it has come to. One that leaves out the front also does so where it begins, and must leave room
+    /// for the whole pass that joins them again.
+    pub(super) const fn have_room_for_pass(&self, is_whole: bool) -> bool {
+        self.0.len() + if is_whole { 1 } else { 3 } <= MAX_STRETCHES
     }
 
     /// No record of `span` up to this timestamp waits any more.

@@ -119,6 +119,11 @@ impl Schedule {
         self.pass.is_some()
     }
 
+    /// Whether a block has to be counted again. A pass up to the earliest of all times does only that.
+    pub(super) fn has_recount(&self) -> bool {
+        self.blocks.has_recount()
+    }
+
     /// No waiting record that a pass could find has an earlier timestamp.
     pub(super) fn earliest_ms(&self) -> Option<i64> {
         self.blocks.earliest_ms()
@@ -168,7 +173,7 @@ impl Schedule {
                 let broken = self.cursors.broken_pass(from, horizon_ms);
                 let whole = self
                     .cursors
-                    .have_room_for_pass()
+                    .have_room_for_pass(from == all.start)
                     .then_some((from, horizon_ms));
                 let (next, to_ms) = broken.or(whole)?;
                 (self.pass, is_last) = (Some(Pass { next, to_ms }), broken.is_none());

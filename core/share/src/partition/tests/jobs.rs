@@ -1,13 +1,14 @@
 //! Delay, order by key and cancellation, on real batches and with what the writes leave stored.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod random;
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_model::batch::{BatchBuilder, BatchSpec};
 use chronik_model::rng::Rng;
 
 use super::*;
-use crate::state::MAX_STRETCHES;
 use crate::window::Window;
 
 const MONTH_MS: i64 = 30 * 86_400_000;
@@ -326,6 +327,39 @@ fn waiting_jobs_that_the_log_loses_are_counted() {
 }
 
 #[test]
+fn jobs_come_after_many_leaders_that_have_not_finished_their_rebuild() {
+    let mut queue = Queue::new(Some(0), false);
+    queue.produce(&[(1_001, None)]);
+    queue.drain();
+    for _ in 0..30 {
+        queue.fail_over();
+        queue.pass(10);
+        queue.produce(&[(queue.wall_ms, None)]);
+        queue.scan();
+        queue.commit();
+    }
+    assert_eq!(queue.drain().len(), 31);
+}
+
+#[test]
+fn a_cancel_is_counted_while_no_member_makes_room() {
+    let mut queue = Queue::new(Some(0), false);
+    queue.produce(&[(2_000, None); 3_000]);
+    queue.scan();
+    queue.pass(1_000);
+    queue.scan();
+    queue
+        .story
+        .machine
+        .cancel(Offset(2_500)..Offset(3_000))
+        .unwrap();
+    queue.scan();
+    queue.commit();
+    assert_eq!(queue.supplement.waiting, 500);
+    assert_eq!(queue.drain(), Vec::from_iter(0..2_500));
+}
+
+#[test]
 fn cancelled_jobs_do_not_hide_expired_ones() {
     let mut queue = Queue::new(Some(0), false);
     for _ in 0..3 {
@@ -442,123 +476,3 @@ killed_by!(
     NewRecordsPassDueOnes,
     a_due_job_stays_ahead_of_its_key_while_a_new_leader_looks_for_it
 );
-
-/// What a seeded run has seen from outside.
-#[derive(Default)]
-struct Outside {
-    held: BTreeSet<i64>,
-    /// Accepted or cancelled, and not written yet.
-    unwritten: BTreeSet<i64>,
-    done: BTreeSet<i64>,
-    latest_horizon_ms: i64,
-}
-
-#[test]
-fn no_job_is_early_lost_or_repeated_in_random_runs() {
-    for seed in 0..300 {
-        let (mut rng, is_ordered) = (Rng::new(seed), seed % 2 == 0);
-        let (mut queue, mut outside) = (Queue::new(Some(0), is_ordered), Outside::default());
-        queue.configure(|it| (it.max_record_locks, it.delivery_count_limit) = (12, i16::MAX));
-        for _ in 0..300 {
-            step(&mut queue, &mut outside, &mut rng);
-            queue.story.machine.ranges.check_all();
-            assert!(queue.story.machine.supplement().stretches.len() <= MAX_STRETCHES);
-        }
-        queue.commit();
-        outside.done.append(&mut outside.unwritten);
-        queue.fail_over();
-        queue.pass(MONTH_MS);
-        let (mut rest, all) = (queue.drain(), 0..queue.end().0);
-        rest.sort_unstable();
-        assert_eq!(
-            rest,
-            Vec::from_iter(all.filter(|it| !outside.done.contains(it))),
-            "seed {seed}"
-        );
-        assert_eq!(
-            (queue.stored_start, &queue.supplement),
-            (queue.end(), &Supplement::default()),
-            "seed {seed}"
-        );
-    }
-}
-
-fn step(queue: &mut Queue, outside: &mut Outside, rng: &mut Rng) {
-    let mut draw = |bound: u64| rng.below(bound).cast_signed();
-    outside.latest_horizon_ms = outside.latest_horizon_ms.max(queue.wall_ms);
-    match draw(20) {
-        0..3 => {
-            let jobs = (0..=draw(8)).map(|_| {
-                (
-                    queue.wall_ms + draw(9) * draw(9) - 9,
-                    u8::try_from(draw(5) - 1).ok(),
-                )
-            });
-            queue.produce(&Vec::from_iter(jobs));
-        }
-        3..8 => take_and_check(queue, outside),
-        8..12 => {
-            let some = Vec::from_iter(outside.held.extract_if(.., |_| draw(2) == 0));
-            let kind = if draw(4) == 0 { RELEASE } else { ACCEPT };
-            queue.ack(&some, kind);
-            outside
-                .unwritten
-                .extend(some.iter().filter(|_| kind == ACCEPT));
-        }
-        12..14 => {
-            queue.write();
-            outside.done.append(&mut outside.unwritten);
-            if draw(3) > 0 {
-                queue.story.confirm();
-            }
-        }
-        14 => queue.rebuild(6),
-        15 => {
-            let (kind, end) = (
-                ScanKind::ALL[usize::try_from(draw(3)).unwrap()],
-                queue.end(),
-            );
-            if let Some(scan) = queue.story.machine.next_scan(kind, queue.wall_ms, end) {
-                queue.show(&scan);
-            }
-        }
-        16..18 => queue.wall_ms += draw(30) - 8,
-        18 => {
-            let first = draw(queue.jobs.len() as u64 + 1);
-            let span = Offset(first)..queue.end().min(Offset(first + 3));
-            if !span.is_empty() && queue.story.machine.cancel(span.clone()).is_ok() {
-                outside.unwritten.extend(span.start.0..span.end.0);
-            }
-        }
-        _ => {
-            queue.fail_over();
-            (outside.held, outside.unwritten) = Default::default();
-        }
-    }
-}
-
-fn take_and_check(queue: &mut Queue, outside: &mut Outside) {
-    let job = |queue: &Queue, offset: i64| queue.jobs[usize::try_from(offset).unwrap()];
-    let was_in_flight = queue.story.machine.view(queue.story.now).ranges;
-    for offset in queue.take(4) {
-        let (timestamp_ms, key) = job(queue, offset);
-        let is_old = was_in_flight
-            .iter()
-            .any(|it| (it.first.0..=it.last.0).contains(&offset));
-        assert!(
-            timestamp_ms
-                <= if is_old {
-                    outside.latest_horizon_ms
-                } else {
-                    queue.wall_ms
-                }
-        );
-        assert!(!outside.done.contains(&offset) && !outside.unwritten.contains(&offset));
-        let is_ordered = key.is_some() && queue.story.machine.config().is_ordered_by_key;
-        let is_ahead = |it: i64| job(queue, it).1 == key && job(queue, it).0 <= timestamp_ms;
-        let is_open = |it: &i64| !outside.done.contains(it) && !outside.unwritten.contains(it);
-        assert!(!is_ordered || !outside.held.iter().any(|it| job(queue, *it).1 == key));
-        assert!(!is_ordered || !(0..offset).filter(is_open).any(is_ahead));
-        outside.held.insert(offset);
-    }
-}

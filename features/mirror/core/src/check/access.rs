@@ -45,12 +45,11 @@ pub(super) fn rights(survey: &Survey, found: &mut Findings) -> String {
     }
     there(is_denied(&source.groups), "Describe", ("group", "*"));
     for group in source.groups.iter().flatten() {
-        there(
-            is_denied(&group.has_offsets),
-            "Describe",
-            ("group", &group.name),
-        );
+        let name = ("group", group.name.as_str());
+        there(is_denied(&group.has_offsets), "Describe", name);
+        there(is_denied(&group.settings), "DescribeConfigs", name);
     }
+    let mut groups = source.groups.iter().flatten();
     let on_cluster = [
         (
             is_denied(&source.sizes) || is_denied(&source.users),
@@ -60,6 +59,7 @@ pub(super) fn rights(survey: &Survey, found: &mut Findings) -> String {
             is_denied(&source.defaults) || is_denied(&source.broker),
             "DescribeConfigs",
         ),
+        (groups.any(|it| is_denied(&it.state)), "ClusterAction"),
     ];
     for (_, operation) in on_cluster.into_iter().filter(|it| it.0) {
         let advice = format!(

@@ -175,6 +175,10 @@ pub struct Group {
     pub kind: String,
     /// Whether it has offsets in a topic that moves.
     pub has_offsets: Seen<bool>,
+    /// Whether its settings can be read, if it is a share group of a topic that moves.
+    pub settings: Seen<()>,
+    /// The same for the state behind its start offsets.
+    pub state: Seen<()>,
 }
 
 impl Survey {

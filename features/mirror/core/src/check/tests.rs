@@ -48,6 +48,8 @@ fn group(name: &str, kind: &str, has_offsets: Seen<bool>) -> Group {
         name: name.to_owned(),
         kind: kind.to_owned(),
         has_offsets,
+        settings: Ok(()),
+        state: Ok(()),
     }
 }
 

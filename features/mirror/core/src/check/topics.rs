@@ -120,6 +120,8 @@ pub(super) fn groups(survey: &Survey, found: &mut Findings) -> String {
         let has_offsets =
             found.needed(&group.has_offsets, "the offsets of some groups") == Some(&true);
         moved += usize::from(has_offsets);
+        found.seen(&group.settings, "the settings of some share groups");
+        found.seen(&group.state, "the state of some share groups");
         if !GROUP_KINDS.contains(&group.kind.as_str()) {
             let advice = "Let them finish their records at the source, and begin at the end of their topics here.";
             // Only offsets tell which topics a group of an unknown type reads.

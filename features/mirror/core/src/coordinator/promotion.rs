@@ -360,7 +360,7 @@ async fn finish(mirror: &MirrorCoordinator, order: &Order, asked: &Promotion) ->
         &names.iter().map(ToString::to_string).into_btree(),
     )
     .await?;
-    Box::pin(groups::finish(
+    let notes = Box::pin(groups::finish(
         &mirror.source,
         &mirror.here,
         &mirror.name,
@@ -382,11 +382,14 @@ async fn finish(mirror: &MirrorCoordinator, order: &Order, asked: &Promotion) ->
     }
     let now_ms = mirror.handle.now().wall_ms;
     let pause_ms = now_ms.saturating_sub(order.fenced_ms.unwrap_or(now_ms));
+    let notes = super::few(notes);
     let opened = |state: &mut State, lines: &mut Vec<String>| {
         lines.insert(
             0,
             format!("Promoted {}, {pause_ms} ms after the fence.", size(&topics)),
         );
+        // A long report loses its end.
+        lines.splice(1..1, notes.iter().map(|it| format!("Note: {it}.")));
         state.is_finished |= asked.patterns.is_empty();
         open(state, &topics, &ends, 0, now_ms)
     };

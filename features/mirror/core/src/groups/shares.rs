@@ -4,16 +4,17 @@
 //! offsets do: a job does not count as finished here before its dead letter, or what its worker has written, is here too. Only
 //! the first state of a partition does not wait, and is cut to the log here. Without one, a failover would skip all its jobs.
 
+mod states;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::time::Duration;
 
 use chronik_client_core::BrokerError;
 use chronik_client_core::calls::{self, ConfigEdits, ConfigResource, PartitionName};
 use chronik_messages::ClusterView;
-use chronik_model::{
-    ErrorCode, IntoBTree, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName,
-};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, PartitionIndex, TopicId, TopicName};
 
 use super::follower::active;
 use super::{Ends, Scope, here, source};
@@ -27,6 +28,10 @@ pub(crate) type ListedShares = Rc<RefCell<Option<BTreeSet<String>>>>;
 const UNUSED_EPOCH: i32 = 1;
 /// A value here stays if the source has none. It decides about the partitions that the group has not read there.
 const OFFSET_RESET_KEY: &str = "share.auto.offset.reset";
+/// How long the producers of a promotion wait for a state that the source does not tell. An election takes less.
+const PATIENCE: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+const CHECK_OFFSETS: &str = "so it may repeat or skip jobs. Check its offsets before members start";
 
 type States = BTreeMap<PartitionName, ShareState>;
 
@@ -39,6 +44,17 @@ pub(crate) struct Copied {
     written: BTreeMap<String, BTreeMap<PartitionName, (ShareState, LeaderEpoch)>>,
     /// The oldest reading whose records have not all arrived.
     waiting: Option<Reading>,
+    /// The source has refused a read without a leader epoch, as Kafka does from 4.4 on. It logs an error each time.
+    needs_epoch: bool,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Turn {
+    Following,
+    /// Of a promotion.
+    Last,
+    /// The same, once [`PATIENCE`] is over.
+    Overdue,
 }
 
 /// The states at the source that differed from those here at one time.
@@ -55,8 +71,7 @@ struct Pass<'a> {
     here: &'a Cluster,
     scope: &'a Scope,
     copied: &'a mut Copied,
-    /// Whether it is the one of a promotion.
-    is_last: bool,
+    turn: Turn,
     /// What is not copied until somebody acts.
     notes: Vec<String>,
     /// What the next pass may not meet.
@@ -75,7 +90,7 @@ pub(crate) async fn follow(
         copied.waiting = None;
         return Ok(Vec::new());
     };
-    let pass = Pass::new((source, here), &scope, copied, false);
+    let pass = Pass::new((source, here), &scope, copied, Turn::Following);
     Box::pin(pass.run(groups)).await
 }
 
@@ -85,8 +100,23 @@ pub(super) async fn finish(
     scope: &Scope,
     groups: &BTreeSet<String>,
 ) -> Result<Vec<String>, Failure> {
-    let mut copied = Copied::default();
-    Box::pin(Pass::new(clusters, scope, &mut copied, true).run(groups)).await
+    let handle = clusters.1.handle();
+    let (began, mut turn, mut needs_epoch) = (handle.now().mono, Turn::Last, false);
+    loop {
+        let mut copied = Copied {
+            needs_epoch,
+            ..Copied::default()
+        };
+        let result = Box::pin(Pass::new(clusters, scope, &mut copied, turn).run(groups)).await;
+        if result.is_ok() || turn == Turn::Overdue {
+            return result;
+        }
+        needs_epoch = copied.needs_epoch;
+        handle.sleep(RETRY_PAUSE).await;
+        if handle.now().mono.since(began) >= PATIENCE {
+            turn = Turn::Overdue;
+        }
+    }
 }
 
 impl Copied {
@@ -101,14 +131,14 @@ impl<'a> Pass<'a> {
         (source, here): (&'a Cluster, &'a Cluster),
         scope: &'a Scope,
         copied: &'a mut Copied,
-        is_last: bool,
+        turn: Turn,
     ) -> Self {
         Self {
             source,
             here,
             scope,
             copied,
-            is_last,
+            turn,
             notes: Vec::new(),
             failure: None,
         }
@@ -178,7 +208,11 @@ impl<'a> Pass<'a> {
 
     /// Copies the settings of a group. Returns those of its states at the source that are not here.
     async fn changes(&mut self, group: &str) -> Result<States, Failure> {
-        let known = self.starts(group).await?;
+        let known = self.starts(group).await.or_else(|failure| {
+            let loss =
+                format!("the last state of share group {group} is not copied, {CHECK_OFFSETS}");
+            self.do_without(failure, &loss).map(|()| BTreeMap::new())
+        })?;
         if known.is_empty() {
             return Ok(States::new());
         }
@@ -197,37 +231,6 @@ impl<'a> Pass<'a> {
         let stored = self.copied.stored.get(group);
         states.retain(|key, state| stored.and_then(|it| it.get(key)) != Some(state));
         Ok(states)
-    }
-
-    /// The topic id at the source and the start offset of each partition of the scope that the group knows.
-    async fn starts(
-        &self,
-        group: &str,
-    ) -> Result<BTreeMap<PartitionName, (TopicId, Offset)>, Failure> {
-        let (target, call) = (coordinator(group), calls::describe_share_offsets(group));
-        let answer = self.source.call(&target, &call).await?;
-        let check = |code| {
-            Failure::check(code, "read its offsets at the source")
-                .inspect_err(|_| self.source.forget(&target))
-        };
-        let mut known = BTreeMap::new();
-        (answer.groups.iter()).try_for_each(|it| check(it.error_code))?;
-        for topic in answer.groups.iter().flat_map(|it| &it.topics) {
-            let name = TopicName::new(&topic.topic_name).ok();
-            let is_ours = |it: &TopicName| self.scope.topics.get(it) == Some(&topic.topic_id);
-            let Some(name) = name.filter(is_ours) else {
-                continue;
-            };
-            for it in &topic.partitions {
-                // With a start offset, an error is about the lag only.
-                if it.start_offset < 0 {
-                    check(it.error_code)?;
-                }
-                let key = (name.clone(), PartitionIndex(it.partition_index));
-                known.insert(key, (topic.topic_id, Offset(it.start_offset)));
-            }
-        }
-        Ok(known)
     }
 
     /// Fails for a group that members have used here, as a copy would repeat their jobs. On the way back an idle one gives way.
@@ -260,8 +263,8 @@ impl<'a> Pass<'a> {
     async fn copy_settings(&mut self, group: &str) -> Result<(), Failure> {
         let call = calls::describe_configs(&[ConfigResource::Group(group.to_owned())], &[]);
         let answer = self.source.call(&Target::Any, &call).await?.remove(group);
-        let wanted = match answer.unwrap_or(Err(BrokerError::LEFT_OUT)) {
-            Ok(values) => values.own,
+        let (wanted, defaults) = match answer.unwrap_or(Err(BrokerError::LEFT_OUT)) {
+            Ok(values) => (values.own, values.inherited),
             Err(it) if it.code == ErrorCode::GroupAuthorizationFailed.code() => {
                 self.notes.push(format!(
                     "the settings of share group {group} are not copied, so a delay would not hold here. Give the mirror's user DescribeConfigs on the group"
@@ -273,8 +276,9 @@ impl<'a> Pass<'a> {
         let view = self.here.handle().view();
         let present = view.image.group_configs(group).cloned().unwrap_or_default();
         let new = (wanted.iter()).filter(|(key, value)| present.get(*key) != Some(value));
+        // A key that the source does not know, such as a delay beside Kafka, was set here on purpose.
         let old =
-            (present.keys()).filter(|it| !wanted.contains_key(*it) && *it != OFFSET_RESET_KEY);
+            (present.keys()).filter(|it| defaults.contains_key(*it) && *it != OFFSET_RESET_KEY);
         let edits = new.map(|(key, value)| (key.clone(), Some(value.clone())));
         let mut edits: ConfigEdits = edits.chain(old.map(|it| (it.clone(), None))).collect();
         edits.retain(|(key, _)| !key.starts_with("consumer.") && !key.starts_with("streams."));
@@ -307,60 +311,6 @@ impl<'a> Pass<'a> {
             }
             Some(_) | None => Err(Failure::Lost(failure.to_string())),
         }
-    }
-
-    /// The states of the partitions from which the group has fetched. It fences no leader.
-    async fn states(
-        &mut self,
-        group: &str,
-        known: &BTreeMap<PartitionName, (TopicId, Offset)>,
-    ) -> Result<States, Failure> {
-        let started = known.iter().filter(|(_, it)| it.1 >= Offset::ZERO);
-        let starts = started
-            .clone()
-            .map(|(key, it)| (key.clone(), ShareState::at(it.1)));
-        let mut states: States = starts.into_btree();
-        let mut unread: BTreeMap<_, _> =
-            started.map(|(key, it)| ((it.0, key.1.0), key)).into_btree();
-        let mut is_refused = false;
-        // Each node answers for the partitions whose state it keeps.
-        for node in self.source.nodes().await? {
-            let (node, keys) = (Target::Broker(node), Vec::from_iter(unread.keys().copied()));
-            if keys.is_empty() {
-                break;
-            }
-            let call = calls::read_share_state(group, &keys, LeaderEpoch::NONE);
-            let answers = self.source.call(&node, &call).await;
-            is_refused |= matches!(answers, Err(Failure::Unsupported(_)));
-            for (key, mut answer) in answers.unwrap_or_default() {
-                // Kafka 4.4 refuses a read without a leader epoch. The stored one fences nobody either.
-                if answer.error_code == ErrorCode::InvalidRequest.code() {
-                    let call = calls::share_leader_epoch(group, key);
-                    let epoch = self
-                        .source
-                        .call(&node, &call)
-                        .await?
-                        .unwrap_or(LeaderEpoch(0));
-                    let call = calls::read_share_state(group, &[key], epoch.max(LeaderEpoch(0)));
-                    answer = (self.source.call(&node, &call).await?.remove(&key)).unwrap_or(answer);
-                }
-                is_refused |= answer.error_code == ErrorCode::ClusterAuthorizationFailed.code();
-                if let Some(state) = ShareState::of_answer(&answer) {
-                    states.extend(unread.remove(&key).map(|it| (it.clone(), state)));
-                }
-            }
-        }
-        if is_refused {
-            self.notes.push(format!(
-                "only the start offsets of share group {group} are copied, so finished and cancelled records behind them would come again. Give the mirror's user ClusterAction on the cluster"
-            ));
-        } else if !unread.is_empty() {
-            let why = format!(
-                "a coordinator of the state of share group {group} does not answer at the source"
-            );
-            return Err(Failure::Unreachable(why));
-        }
-        Ok(states)
     }
 
     /// Stores the newest reading whose records are here, and keeps one for the next pass.
@@ -422,7 +372,8 @@ impl<'a> Pass<'a> {
     async fn store(&mut self, groups: BTreeMap<String, States>, ends: &Ends, is_whole: bool) {
         for (group, mut states) in groups {
             let now = || active(self.here.handle(), &self.scope.name);
-            if !self.is_last && now().is_none_or(|it| it.topics != self.scope.topics) {
+            if self.turn == Turn::Following && now().is_none_or(|it| it.topics != self.scope.topics)
+            {
                 return;
             }
             let view = self.here.handle().view();

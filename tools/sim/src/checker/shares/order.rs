@@ -45,6 +45,8 @@ impl Queue {
             let later = self.keys.offsets.range((key, offset + 1)..=(key, i64::MAX));
             let later = later.take(MOST_COMPARED);
             let later = later.filter_map(|it| self.deliveries(it.1).last());
+            // Another record may have taken the offset since.
+            let later = later.filter(|it| it.lent.key == Some(key));
             for old in later.filter(|it| it.bound > from && it.at < new.bound) {
                 self.check_overtaken(scene, old, new, from)?;
             }
