@@ -75,11 +75,11 @@ pub fn describe_share_offsets(group: &str) -> DescribeShareGroupOffsetsRequest {
     DescribeShareGroupOffsetsRequest { groups }
 }
 
+/// What [`alter_share_offsets`] makes.
+pub type AlterShareOffsets = TypedCall<AlterShareGroupOffsetsRequest, Vec<BrokerError>>;
+
 /// Moves a share group without members, and makes it if it is missing. The answer has all errors, that of the group first.
-pub fn alter_share_offsets(
-    group: &str,
-    starts: &[ShareStart<'_>],
-) -> TypedCall<AlterShareGroupOffsetsRequest, Vec<BrokerError>> {
+pub fn alter_share_offsets(group: &str, starts: &[ShareStart<'_>]) -> AlterShareOffsets {
     let partitions = starts.iter().map(|it| {
         let tags = it.ranges.iter();
         let tags = tags.flat_map(|it| [(RANGES_TAG, &it.plain), (PROGRESS_TAG, &it.whole)]);

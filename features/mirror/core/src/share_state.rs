@@ -4,9 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use chronik_client_core::calls::{self, SharePartitionState, ShareRanges, ShareStart};
-use chronik_client_core::{BrokerError, TypedCall};
 use chronik_model::Offset;
-use chronik_protocol::messages::AlterShareGroupOffsetsRequest;
 use chronik_share::state::{
     DeliveryState, SUPPLEMENT_TAG, StoredRange, Supplement, decode_progress, encode_progress,
 };
@@ -153,7 +151,7 @@ pub fn range((first, end): (i64, i64), state: i8, deliveries: i16) -> Option<Sto
 pub fn set_calls(
     group: &str,
     states: Vec<(&str, i32, ShareState)>,
-) -> Vec<TypedCall<AlterShareGroupOffsetsRequest, Vec<BrokerError>>> {
+) -> Vec<calls::AlterShareOffsets> {
     let (mut calls, mut starts, mut parts) = (Vec::new(), Vec::new(), 0);
     for (topic, partition, mut state) in states {
         state.shorten();
