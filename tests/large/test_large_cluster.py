@@ -181,7 +181,7 @@ class TestEachSize:
     def test_the_console(self, large: Large, subtests: pytest.Subtests):
         api, content = Api(large.cluster.nodes[0]), large.content
         subject, wide = content.subjects[-1], content.topics[WIDE]
-        names = {"topic": WIDE, "group": WIDE, "subject": subject, "version": 1, "id": 1}
+        names = {"topic": WIDE, "group": WIDE, "subject": subject, "version": 1, "id": 1, "node": 1}
 
         def ask(method: str, path: str, body: dict | None = None) -> Any:
             with large.step(f"{method} {path}"):
