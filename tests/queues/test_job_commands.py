@@ -9,6 +9,7 @@ import pytest
 
 from cluster.prometheus import scraping
 from queues.conftest import QUICK
+from queues.jobs import finish
 from queues.sharing import ACCEPT, RELEASE, Member, Queue, kill_and_start
 from queues.test_share_commands import ask, findings, run
 from support.batches import Batch
@@ -86,8 +87,8 @@ def test_waiting_records_are_no_lag_also_without_members_and_after_a_kill(server
         assert "2 waiting records" in done.stderr
     wait_until("the metric", PATIENCE_S, lambda: metric(servers, queue, "waiting_records") == 2)
     member = Member(queue)
-    assert [it.first for it in member.take()] == [1]
-    assert member.acknowledge((1, 1, ACCEPT)) == 0
+    # The restarted node takes the partition back at some time.
+    assert finish(member, 1) == [1]
     assert wait_figures(queue, lag=0, waiting=2)["oldest_age_ms"] is None
     assert [metric(servers, queue, it) for it in ("lag_records", "lag_seconds")] == [0, 0]
     member.leave()
