@@ -173,6 +173,11 @@ impl Memory {
         self.data() / 2
     }
 
+    #[inline]
+    fn tail_share(&self) -> u64 {
+        self.data() / 4
+    }
+
     fn reply_share(&self) -> u64 {
         self.data() / 8 * 3
     }
@@ -222,18 +227,23 @@ impl Memory {
 
     /// Requests on their way in, and what they have appended until it is in the segments. What a broken, full or hanging disk
     /// does not take is left out. Otherwise nothing would be read any more, and nobody would be told what is wrong.
+    ///
+    /// The tail is evicted in order, so a few batches that are slow to be written keep all later ones. They count too.
     #[inline]
     fn producing(&self) -> u64 {
-        let (mut open, mut unwritten, mut journal) = (0, 0, self.held(Kind::Journal));
+        let (mut open, mut unwritten, mut resident) = (0, 0, 0);
+        let mut journal = self.held(Kind::Journal);
         for shard in &self.shards {
             if shard.is_stuck.load(Ordering::Relaxed) {
                 journal = 0;
             } else {
                 open += shard.open.load(Ordering::Relaxed);
                 unwritten += shard.unwritten.load(Ordering::Relaxed);
+                resident += shard.resident.load(Ordering::Relaxed);
             }
         }
-        self.requests() + unwritten.max(open + journal)
+        let overdue = resident.saturating_sub(self.tail_share());
+        self.requests() + unwritten.max(open + journal).max(overdue)
     }
 
     /// What only unsent replies keep, apart from what was read from disk for them.

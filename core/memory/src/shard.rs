@@ -192,7 +192,7 @@ impl Memory {
         // However far replies overshoot their share, followers find the newest batches in memory.
         let replying = self.replying().min(self.reply_share());
         let others = self.requests() + appended + replying + services;
-        let data = self.data();
-        (data / 8 * 7).saturating_sub(others).min(data / 4)
+        let free = (self.data() / 8 * 7).saturating_sub(others);
+        free.min(self.tail_share())
     }
 }

@@ -144,6 +144,25 @@ fn what_a_broken_disk_does_not_take_or_only_reading_can_free_keeps_nobody_out() 
 }
 
 #[test]
+fn producers_wait_while_a_few_unwritten_batches_keep_a_long_tail() {
+    let node = Node::new(LIMIT);
+    let has_tail = |mib: u64, is_stuck: bool| {
+        node.shards[0].note(ShardUsage {
+            resident: mib << 20,
+            unwritten: 100,
+            is_stuck,
+            ..ShardUsage::default()
+        });
+    };
+    has_tail(22 + 44, false);
+    assert!(!node.memory.has_room_for_appends(FIRST));
+    has_tail(22 + 43, false);
+    assert_eq!(node.woken(), [FIRST]);
+    has_tail(200, true);
+    assert!(node.memory.has_room_for_appends(FIRST));
+}
+
+#[test]
 fn replies_get_shorter_the_more_are_held() {
     let node = Node::new(LIMIT);
     let check = |held_mib: usize, expected: Option<usize>| {
