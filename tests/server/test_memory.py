@@ -5,8 +5,10 @@ import re
 import resource
 import select
 import socket
+import subprocess
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 
 import pytest
@@ -19,6 +21,7 @@ from support.harness import ChronikBroker
 from support.metrics import scrape
 from support.proc import memory_mib
 from support.serving import BrokerFactory
+from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 
@@ -273,3 +276,43 @@ def test_an_idle_connection_costs_little(start_broker, record_property):
 
     record_property("memory of an idle connection", f"{each:.0f} B")
     assert each < IDLE_CONNECTION_BOUND_BYTES
+
+
+def test_large_batches_do_not_pile_up_behind_the_first_records_of_many_partitions(start_broker):
+    """The records of those partitions are the oldest in memory, and each needs a new file before it can leave."""
+    broker, topics = start_broker(), [f"quiet-{number}" for number in range(20)]
+    create_topic(broker.bootstrap, "large", PARTITIONS)
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+        assert {raw.create_topic(connection, topic, 200) for topic in topics} == {wire.ERROR_NONE}
+        for topic in topics:
+            answer = connection.exchange(raw.produce_requests(topic, dict.fromkeys(range(200), raw.record_batch(b""))))
+            assert {code for code, _ in raw.produced(answer).values()} == {wire.ERROR_NONE}
+    request = raw.produce_request("large", 0, raw.record_batch(os.urandom(LARGE_BATCH_BYTES)))
+
+    def write(count: int) -> None:
+        with wire.Connection(broker.port, 3 * PATIENCE_S) as connection:
+            assert {raw.produce_error(connection.exchange(request)) for _ in range(count)} == {wire.ERROR_NONE}
+
+    with ThreadPoolExecutor(16) as producers:
+        list(producers.map(write, [30] * 16))
+    assert memory_mib(broker.pid) < RSS_BOUND_MIB
+
+
+@pytest.mark.parametrize(("limit_mib", "is_fixed"), [(512, True), (None, False)])
+def test_under_a_memory_limit_the_kernel_holds_little_for_deaf_consumers(new_broker, limit_mib, is_fixed):
+    broker = new_broker()
+    confine(broker, limit_mib)
+    broker.start()
+    create_topic(broker.bootstrap, "stored", PARTITIONS)
+    store(broker, "stored", raw.record_batch(os.urandom(LARGE_BATCH_BYTES)), 2 * PARTITIONS)
+    with greedy_and_deaf(broker, "stored") as sockets:
+        assert select.select(sockets, [], [], PATIENCE_S)[0]
+        listing = subprocess.check_output([require_tool("ss"), "-Htnm", f"sport = :{broker.port}"], text=True)
+    sizes = set(re.findall(r"\brb(\d+),t\d+,tb(\d+)", listing))
+    assert sizes and (sizes == {("204800", "204800")}) == is_fixed, sizes
+
+
+def test_a_buffer_that_the_kernel_does_not_give_gets_a_warning(start_broker):
+    broker = start_broker({"socket.send.buffer.bytes": str(1 << 30), "socket.receive.buffer.bytes": "100000"})
+    broker.wait_for_line("socket.send.buffer.bytes=1073741824", "raise net.core.wmem_max")
+    assert "rmem_max" not in broker.stderr()

@@ -56,7 +56,7 @@ pub use ephemeral::EPHEMERAL_HOST;
 pub use failure::ConfigFailure;
 pub use flags::ServerFlags;
 pub use http::MetricsConfig;
-pub use limits::Limits;
+pub use limits::{Limits, SocketBuffers};
 pub use listeners::Listener;
 use listeners::{Overrides, items};
 pub use log::{LOGGERS, LogConfig, LogFormat, parse_level, parse_loggers};

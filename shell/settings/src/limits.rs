@@ -17,6 +17,10 @@ const USUAL_DISK_THREADS: usize = 8;
 const BATCH: &str = "message.max.bytes";
 /// Kafka's default. It stands in many a `server.properties`, where nobody means anything by it.
 pub(super) const USUAL_REQUEST_BYTES: usize = 100 << 20;
+const RECEIVE_BUFFER: &str = "socket.receive.buffer.bytes";
+const SEND_BUFFER: &str = "socket.send.buffer.bytes";
+/// Kafka's default of both, which stands in its `server.properties` too.
+const USUAL_BUFFER_BYTES: i32 = 100 << 10;
 
 /// What bounds a server's threads, its memory and its journal.
 #[derive(Debug, Clone, Copy)]
@@ -33,6 +37,32 @@ pub struct Limits {
     pub max_request_bytes: usize,
     /// Size of the journal ring, `chronik.journal.bytes`; 0 to choose by the size of the disk.
     pub journal_bytes: u64,
+    /// Of the connections to all listeners but that named `BROKER`.
+    pub socket_buffers: SocketBuffers,
+}
+
+/// The sizes in bytes that the kernel is asked for, and doubles. With `None` it lets a buffer grow to some megabytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct SocketBuffers {
+    /// `socket.receive.buffer.bytes`.
+    pub receive_bytes: Option<usize>,
+    /// `socket.send.buffer.bytes`.
+    pub send_bytes: Option<usize>,
+}
+
+impl SocketBuffers {
+    /// Buffers that grow are faster. But they count towards a memory limit, and the kernel can not take them back.
+    fn of(settings: &Settings, has_memory_limit: bool) -> Self {
+        let bytes = |key| {
+            let asked = crate::parsed(settings, key).unwrap_or(USUAL_BUFFER_BYTES);
+            let is_fixed = asked > 0 && (has_memory_limit || asked != USUAL_BUFFER_BYTES);
+            usize::try_from(asked).ok().filter(|_| is_fixed)
+        };
+        Self {
+            receive_bytes: bytes(RECEIVE_BUFFER),
+            send_bytes: bytes(SEND_BUFFER),
+        }
+    }
 }
 
 /// The limits that the settings ask for.
@@ -72,5 +102,6 @@ pub(super) fn resolve(
         memory_bytes: broker.memory_bytes,
         max_request_bytes: most,
         journal_bytes: broker.journal_bytes,
+        socket_buffers: SocketBuffers::of(settings, sizing.has_limit()),
     })
 }

@@ -28,6 +28,9 @@ const STATE_FACTOR: u64 = 2;
 const USUAL_STATE_BYTES: u64 = 48 * MIB;
 /// It gets so much even where the budget leaves nothing.
 const LEAST_STATE_BYTES: u64 = 8 * MIB;
+/// What no limit of ours counts: the buffers of 200 busy sockets, the kernel's objects of files, and a scrape.
+/// It shares the room of the largest request.
+const UNCOUNTED_BYTES: u64 = 100 * MIB;
 /// The default of the key, and the least that is derived from a limit with room for it.
 const USUAL_BUDGET_BYTES: u64 = 96 * MIB;
 /// The most that is derived. It holds a second of requests at 2 GB/s.
@@ -91,6 +94,11 @@ impl Sizing {
                 .unwrap_or(usize::MAX),
             limit,
         }
+    }
+
+    /// Whether the cgroup has a memory limit.
+    pub(super) const fn has_limit(&self) -> bool {
+        self.limit.is_some()
     }
 
     /// Puts a derived budget among the values of the start. Unlike one that was set, it does not limit requests: the nodes
@@ -208,8 +216,9 @@ fn budget_for(limit_bytes: u64) -> u64 {
 
 /// The limit of state in the memory that the budget has left.
 fn state_for(left_bytes: u64, request_bytes: u64) -> u64 {
-    let usual = (USUAL_STATE_BYTES * STATE_FACTOR).min(left_bytes / 4 * 3);
-    let beside_request = left_bytes.saturating_sub(request_bytes.saturating_mul(2));
+    let usual = (USUAL_STATE_BYTES * STATE_FACTOR).min(left_bytes / 8 * 3);
+    let spare = request_bytes.saturating_mul(2).max(UNCOUNTED_BYTES);
+    let beside_request = left_bytes.saturating_sub(spare);
     (beside_request.max(usual) / STATE_FACTOR).max(LEAST_STATE_BYTES)
 }
 
@@ -228,6 +237,7 @@ mod tests {
     use super::*;
     use crate::{ConfigFailure, ServerConfig, ServerFlags, load_from};
 
+    /// 0 is no limit.
     fn under(limit_mib: u64, variables: &[(&str, &str)]) -> Result<ServerConfig, ConfigFailure> {
         let variables: Vec<_> = variables
             .iter()
@@ -239,6 +249,7 @@ mod tests {
             &|path| match path.to_str() {
                 Some("/proc/self/cgroup") => Ok("0::/".into()),
                 Some("/proc/self/mountinfo") => Ok("2 1 0:2 / /c rw - cgroup2 none rw".into()),
+                Some("/c/memory.max") if limit_mib == 0 => Ok("max".into()),
                 Some("/c/memory.max") => Ok((limit_mib * MIB).to_string().into()),
                 _ => Err(std::io::ErrorKind::NotFound.into()),
             },
@@ -260,12 +271,28 @@ mod tests {
 
     #[test]
     fn the_state_fits_beside_the_budget_and_the_largest_request() {
-        for (limit, state) in [(128, 24), (256, 48), (395, 48), (1024, 284)] {
+        for (limit, state) in [(128, 12), (256, 30), (395, 48), (1024, 284)] {
             let limits = under(limit, &[]).unwrap().limits;
             assert_eq!(limits.state_bytes as u64 / MIB, state, "{limit}");
         }
+        let small = under(256, &[("KAFKA_SOCKET_REQUEST_MAX_BYTES", "2000000")]).unwrap();
+        assert_eq!(small.limits.state_bytes as u64, 30 * MIB);
         let set = under(256, &[("CHRONIK_MEMORY_STATE_BYTES", "100000000")]).unwrap();
         assert!(set.warnings.concat().contains("set it to 83886080 or less"));
+    }
+
+    #[test]
+    fn the_usual_buffers_of_sockets_are_fixed_only_under_a_limit() {
+        let check = |limit_mib: u64, value: &str, expected: Option<usize>| {
+            let config = under(limit_mib, &[("KAFKA_SOCKET_SEND_BUFFER_BYTES", value)]);
+            let buffers = config.unwrap().limits.socket_buffers;
+            assert_eq!(buffers.send_bytes, expected, "{value} in {limit_mib} MiB");
+            assert_eq!(buffers.receive_bytes, (limit_mib > 0).then_some(102_400));
+        };
+        check(512, "102400", Some(102_400));
+        check(512, "-1", None);
+        check(0, "102400", None);
+        check(0, "200000", Some(200_000));
     }
 
     #[test]

@@ -147,10 +147,7 @@ fn kafkas_own_file_works() {
     assert!(!config.listeners[0].local_only);
     assert_eq!(
         config.notes,
-        [
-            "accepted without effect: num.io.threads, num.network.threads, \
-         socket.send.buffer.bytes"
-        ]
+        ["accepted without effect: num.io.threads, num.network.threads"]
     );
     let [open] = config.warnings.as_slice() else {
         panic!("{:?}", config.warnings);

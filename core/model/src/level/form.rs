@@ -239,6 +239,16 @@ mod tests {
         if key.name.contains("streams.") {
             return Effect::AcceptedNoEffect;
         }
+        effect_below_level_3(key)
+    }
+
+    /// These keys are read only at a start, so no other node has to know of their effect.
+    const OF_SOCKETS: [&str; 2] = ["socket.receive.buffer.bytes", "socket.send.buffer.bytes"];
+
+    fn effect_below_level_3(key: &ConfigKey) -> Effect {
+        if OF_SOCKETS.contains(&key.name) {
+            return Effect::AcceptedNoEffect;
+        }
         key.effect
     }
 
@@ -296,7 +306,7 @@ mod tests {
 
     #[test]
     fn level_1_is_what_was_released() {
-        let added = &rows(Level::ONE, |key| key.effect) - &rows(Level::ZERO, effect_at_level_0);
+        let added = &rows(Level::ONE, effect_below_level_3) - &rows(Level::ZERO, effect_at_level_0);
         assert_frozen(&added, include_str!("../../testdata/level-1.txt"));
     }
 

@@ -3,7 +3,9 @@
 use std::net::TcpListener as StdListener;
 
 use chronik_ports::listen::{begin, listen};
-use chronik_settings::{ClusterConfig, HostPort, Listener, ServerConfig};
+use chronik_runtime::log;
+use chronik_settings::{ClusterConfig, HostPort, Listener, ServerConfig, SocketBuffers};
+use rustix::net::sockopt;
 
 use super::Failure;
 
@@ -47,6 +49,9 @@ pub(super) fn bind(config: &mut ServerConfig) -> Result<Sockets, Failure> {
             if place == 0 {
                 ports.push(socket.local_addr().map_err(in_use)?.port());
             }
+            if Some(index) != config.broker_listener() {
+                set_buffers(&socket, name, config.limits.socket_buffers);
+            }
             bound.push((index, socket));
         }
     }
@@ -55,6 +60,35 @@ pub(super) fn bind(config: &mut ServerConfig) -> Result<Sockets, Failure> {
         listeners: bound,
         quorum,
     })
+}
+
+/// Connections inherit the buffers. If they were set on a connection, its window could keep the size of the handshake.
+fn set_buffers(socket: &StdListener, listener: &str, buffers: SocketBuffers) {
+    // The kernel takes any size, lowers it to its maximum, and doubles it.
+    let check = |key: &str, maximum: &str, asked: usize, doubled: rustix::io::Result<usize>| {
+        let got = doubled.map_or(0, |bytes| bytes / 2);
+        if got < asked {
+            log!(
+                WARN,
+                "{key}={asked}, but the kernel gives listener {listener} only {got} bytes: raise {maximum}, or set -1 for buffers that grow"
+            );
+        }
+    };
+    if let Some(bytes) = buffers.receive_bytes {
+        let set = sockopt::set_socket_recv_buffer_size(socket, bytes);
+        let got = set.and_then(|()| sockopt::socket_recv_buffer_size(socket));
+        check(
+            "socket.receive.buffer.bytes",
+            "net.core.rmem_max",
+            bytes,
+            got,
+        );
+    }
+    if let Some(bytes) = buffers.send_bytes {
+        let set = sockopt::set_socket_send_buffer_size(socket, bytes);
+        let got = set.and_then(|()| sockopt::socket_send_buffer_size(socket));
+        check("socket.send.buffer.bytes", "net.core.wmem_max", bytes, got);
+    }
 }
 
 fn bind_quorum(config: &mut ServerConfig) -> Result<Vec<StdListener>, Failure> {

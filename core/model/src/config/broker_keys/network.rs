@@ -96,12 +96,12 @@ config_keys! { NETWORK:
         "First wait in milliseconds for a connection to another node.";
     "socket.listen.backlog.size" Int ["50"] at_least(1), ReadOnly Honoured
         "Connections that may wait to be accepted. A value below 1024 is raised to that.";
-    "socket.receive.buffer.bytes" Int ["102400"] ANY, ReadOnly AcceptedNoEffect
-        "Receive buffer of each socket in bytes; -1 leaves it to the operating system.";
+    "socket.receive.buffer.bytes" Int ["102400"] ANY, ReadOnly Honoured
+        "Receive buffer of a client's socket in bytes; -1 leaves it to the kernel, and so does 102400 without a memory limit.";
     "socket.request.max.bytes" Int ["104857600"] at_least(1), ClusterWide Honoured(NewConnections)
         "Largest request in bytes. If you set chronik.memory.bytes, that limits a request too.";
-    "socket.send.buffer.bytes" Int ["102400"] ANY, ReadOnly AcceptedNoEffect
-        "Send buffer of each socket in bytes; -1 leaves it to the operating system.";
+    "socket.send.buffer.bytes" Int ["102400"] ANY, ReadOnly Honoured
+        "Send buffer of a client's socket in bytes; -1 leaves it to the kernel, and so does 102400 without a memory limit.";
     "telemetry.max.bytes" Int ["1048576"] at_least(1), ReadOnly Honoured
         "Largest push of client metrics in bytes, before and after decompression (KIP-714).";
 }
