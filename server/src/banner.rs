@@ -53,6 +53,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) has_authorizer: bool,
     /// This process is in a container.
     pub(crate) in_container: bool,
+    /// A service manager has started it, so no terminal belongs to it.
+    pub(crate) is_service: bool,
     pub(crate) is_optimized: bool,
     /// Time since the process was started.
     pub(crate) ready_after: Duration,
@@ -81,6 +83,7 @@ pub(crate) fn announce(ready: &Ready<'_>) {
         has_authorizer: Authorizer::of(&config.static_broker).is_some(),
         // The stdout of an ephemeral server has one line.
         in_container: config.in_container && !config.is_ephemeral,
+        is_service: std::env::var_os("NOTIFY_SOCKET").is_some(),
         is_optimized: args::IS_OPTIMIZED,
         ready_after: ready.after,
     };
@@ -157,10 +160,14 @@ impl Banner<'_> {
         if self.has_tls(place) { "https" } else { "http" }
     }
 
-    /// Says what to type next, if the first listener needs no TLS.
+    /// Says what to type next, if there is a terminal and the first listener needs no TLS.
     fn suggest_commands(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_plain = !self.has_tls(Place::Listener(0));
-        let Some(first) = self.listeners.first().filter(|_| is_plain) else {
+        let Some(first) = self
+            .listeners
+            .first()
+            .filter(|_| is_plain && !self.is_service)
+        else {
             return Ok(());
         };
         let brokers = first.advertised.to_string();
@@ -424,6 +431,7 @@ mod tests {
             tls: &[],
             has_authorizer: false,
             in_container: false,
+            is_service: false,
             is_optimized: true,
             ready_after: Duration::from_micros(41_900),
         }
