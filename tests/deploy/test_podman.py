@@ -1,18 +1,12 @@
-"""The image, built by Podman, and the three nodes of its compose file.
+"""The image, built by Podman, and the three nodes of its compose file."""
 
-No registry is asked. debootstrap has made the base, and the binary under test stands for the first stage.
-"""
-
-import os
-import shutil
-import subprocess
 from collections.abc import Iterator
 from contextlib import closing
-from pathlib import Path
 
 import pytest
 
-from deploy.scratch_root import PATH, PATIENCE_S
+from deploy.podman import Podman
+from deploy.scratch_root import PATIENCE_S
 from manual.terminal import Terminal
 from support.deadline import wait_until
 from support.harness import REPOSITORY, server_binary
@@ -20,65 +14,20 @@ from support.tools import require_tool
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root, pytest.mark.usefixtures("kcat")]
 
-BASE = REPOSITORY / "target/image-base.tar"
 COMPOSE = f"podman-compose --project-name chronik --file {REPOSITORY}/deploy/image/compose.yml"
 IMAGES = [f"chronik_node-{number}" for number in (1, 2, 3)]
 CONTAINERS = [f"{image}_1" for image in IMAGES]
-# Podman's default limits are above what many machines allow.
-ULIMITS = ["nofile=16384:16384", "nproc=4096:4096"]
-# All state is in the test's folder. Unlike crun, runc works with both versions of cgroups at once.
-CONTAINERS_CONF = """
-[containers]
-default_ulimits = {ulimits}
-env = ["CHRONIK_JOURNAL_BYTES=33554432"]
-log_driver = "k8s-file"
-[engine]
-runtime = "runc"
-cgroup_manager = "cgroupfs"
-events_logger = "none"
-lock_type = "file"
-tmp_dir = "{folder}/tmp"
-[network]
-network_backend = "netavark"
-network_config_dir = "{folder}/networks"
-"""
-STORAGE_CONF = """
-[storage]
-driver = "overlay"
-graphroot = "{folder}/storage"
-runroot = "{folder}/run"
-"""
-
-
-def build(folder: Path, environment: dict[str, str]) -> None:
-    """Builds the Dockerfile. It installs a package, so it has the machine's network."""
-    (stage := folder / "first-stage").mkdir()
-    shutil.copy(server_binary(), stage / "chronik-server")
-    flags = ["--format=docker", "--pull-never", "--network=host", f"--build-context=build={stage}"]
-    flags += [f"--ulimit={limit}" for limit in ULIMITS]
-    for command in (
-        ["import", str(BASE), "docker.io/library/debian:bookworm-slim"],
-        ["build", *flags, *(f"--tag={image}" for image in IMAGES), "--file=deploy/image/Dockerfile", "."],
-    ):
-        podman = ["unshare", "--mount", "podman", *command]
-        subprocess.run(podman, cwd=REPOSITORY, env=environment, check=True, timeout=5 * PATIENCE_S)
 
 
 @pytest.fixture
 def host(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Terminal]:
     """A shell with a network of its own, whose Podman has the image."""
-    for tool in ("podman", "podman-compose", "runc"):
+    for tool in ("podman-compose", "runc"):
         require_tool(tool)
-    if os.geteuid() != 0 or not BASE.exists():
-        pytest.skip("NOT TESTED: Podman needs root, and the base that `tests/run --long deploy` makes")
-    # Podman refuses a long path.
     folder = tmp_path_factory.mktemp("c")
-    environment = {"PATH": PATH}
-    for variable, text in (("CONTAINERS_CONF", CONTAINERS_CONF), ("CONTAINERS_STORAGE_CONF", STORAGE_CONF)):
-        (folder / variable).write_text(text.format(folder=folder, ulimits=ULIMITS))
-        environment[variable] = str(folder / variable)
-    build(folder, environment)
-    with closing(Terminal(folder, environment, PATIENCE_S)) as terminal:
+    podman = Podman(folder)
+    podman.build(server_binary(), *IMAGES)
+    with closing(Terminal(folder, podman.environment, PATIENCE_S)) as terminal:
         yield terminal
         print(terminal.run(f"podman logs {' '.join(CONTAINERS)}; podman rm --all --force --time 0").printed)
 

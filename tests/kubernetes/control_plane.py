@@ -1,5 +1,6 @@
 """etcd, the API server and the controllers of Kubernetes, in a network namespace that has no way out."""
 
+import base64
 import ctypes
 import http.client
 import json
@@ -25,6 +26,7 @@ CLONE_NEWNET = 0x40000000
 # The one machine: its name, and its address on the bridge of the pods.
 MACHINE, MACHINE_ADDRESS, BRIDGE = "machine", "10.244.0.1", "pods"
 PORT = 6443
+SERVICES = "10.96.0.0/16"
 CONTROLLERS = "statefulset,job,disruption,endpointslice,garbagecollector,serviceaccount,pvc-protection"
 GROUPS = defaultdict(
     lambda: "/api/v1",
@@ -68,7 +70,9 @@ class Api:
 
 
 class ControlPlane:
-    def __init__(self, folder: Path, processes: ExitStack):
+    """`controllers` is that flag of kube-controller-manager. The default leaves out those that need a real kubelet."""
+
+    def __init__(self, folder: Path, processes: ExitStack, controllers: str = CONTROLLERS):
         self.kubeconfig = folder / "kubeconfig"
         self.objects: dict[str, dict[tuple[str, str], Object]] = {kind: {} for kind in WATCHED}
         self._folder, self._processes, self._token = folder, processes, secrets.token_hex()
@@ -76,20 +80,28 @@ class ControlPlane:
         self._trust = authority.context()
         self._write_kubeconfig(authority.path)
         self._start_api_server(authority)
-        self._start(
+        self.start(
             tool("kubernetes", "kube-controller-manager"),
-            *(f"--kubeconfig={self.kubeconfig}", f"--controllers={CONTROLLERS}"),
+            *(f"--kubeconfig={self.kubeconfig}", f"--controllers={controllers}"),
             *("--leader-elect=false", "--secure-port=0"),
         )
-        Api(self).call("POST", "nodes", {"metadata": {"name": MACHINE}})
         for kind in WATCHED:
             threading.Thread(target=self._watch, args=(kind,), daemon=True).start()
+
+    def start(self, program: Path, *options: str) -> None:
+        """Runs a further server, with its log beside the others."""
+        with (self._folder / f"{program.name}.log").open("w") as log:
+            process = subprocess.Popen(
+                [program, *options], cwd=self._folder, env={}, stdout=log, stderr=log, preexec_fn=die_with_parent
+            )
+        self._processes.callback(process.wait)
+        self._processes.callback(process.kill)
 
     @contextmanager
     def request(
         self, method: str, path: str, body: Object | None = None, timeout: float | None = PATIENCE_S
     ) -> Iterator[http.client.HTTPResponse]:
-        connection = http.client.HTTPSConnection("127.0.0.1", PORT, context=self._trust, timeout=timeout)
+        connection = http.client.HTTPSConnection(MACHINE_ADDRESS, PORT, context=self._trust, timeout=timeout)
         kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
         headers = {"Authorization": f"Bearer {self._token}", "Content-Type": kind}
         try:
@@ -101,8 +113,17 @@ class ControlPlane:
         finally:
             connection.close()
 
+    def new_namespace(self) -> Api:
+        """It admits only pods of the standard `restricted`."""
+        api = Api(self, f"test-{secrets.token_hex(4)}")
+        labels = {f"pod-security.kubernetes.io/{mode}": "restricted" for mode in ("enforce", "warn")}
+        Api(self).call("POST", "namespaces", {"metadata": {"name": api.namespace, "labels": labels}})
+        wait_until("the service account", PATIENCE_S, lambda: api.get("serviceaccounts", "default"))
+        return api
+
     def _write_kubeconfig(self, authority: str) -> None:
-        cluster = {"server": f"https://127.0.0.1:{PORT}", "certificate-authority": authority}
+        trusted = base64.b64encode(Path(authority).read_bytes()).decode()
+        cluster = {"server": f"https://{MACHINE_ADDRESS}:{PORT}", "certificate-authority-data": trusted}
         config = {
             "clusters": [{"name": "test", "cluster": cluster}],
             "users": [{"name": "test", "user": {"token": self._token}}],
@@ -113,28 +134,21 @@ class ControlPlane:
         self.kubeconfig.write_text(json.dumps({"apiVersion": "v1", "kind": "Config"} | config))
 
     def _start_api_server(self, authority: Authority) -> None:
-        own, signer = authority.server(), make(self._folder, "/CN=tokens", key=RSA)
+        own, signer = authority.server(names=f"IP:{MACHINE_ADDRESS}"), make(self._folder, "/CN=tokens", key=RSA)
         (self._folder / "tokens").write_text(f"{self._token},admin,admin,system:masters\n")
-        self._start(tool("etcd", "etcd"), "--data-dir=etcd")
-        self._start(
+        self.start(tool("etcd", "etcd"), "--data-dir=etcd")
+        self.start(
             tool("kubernetes", "kube-apiserver"),
             *("--etcd-servers=http://127.0.0.1:2379", "--token-auth-file=tokens", "--authorization-mode=RBAC"),
-            *("--bind-address=127.0.0.1", f"--secure-port={PORT}", f"--advertise-address={MACHINE_ADDRESS}"),
+            *(f"--bind-address={MACHINE_ADDRESS}", f"--secure-port={PORT}", f"--advertise-address={MACHINE_ADDRESS}"),
             *(f"--tls-cert-file={own.certificate}", f"--tls-private-key-file={own.key}"),
             *(f"--service-account-key-file={signer.key}", f"--service-account-signing-key-file={signer.key}"),
-            *("--service-account-issuer=test", "--service-cluster-ip-range=10.96.0.0/16"),
+            *("--service-account-issuer=test", f"--service-cluster-ip-range={SERVICES}"),
+            "--kubelet-preferred-address-types=InternalIP",
             # This needs a later etcd than conda-forge has.
             "--feature-gates=SizeBasedListCostEstimate=false",
         )
         wait_until(f"the API server, whose log is in {self._folder}", PATIENCE_S, self._is_ready)
-
-    def _start(self, program: Path, *options: str) -> None:
-        with (self._folder / f"{program.name}.log").open("w") as log:
-            process = subprocess.Popen(
-                [program, *options], cwd=self._folder, env={}, stdout=log, stderr=log, preexec_fn=die_with_parent
-            )
-        self._processes.callback(process.wait)
-        self._processes.callback(process.kill)
 
     def _is_ready(self) -> bool:
         with suppress(OSError, Refused), self.request("GET", "/readyz"):

@@ -27,9 +27,11 @@ def tool(folder: str, name: str) -> Path:
 
 
 class Helm:
-    def __init__(self, home: Path, kubeconfig: Path = Path("/dev/null"), namespace: str = "shop"):
+    def __init__(
+        self, home: Path, kubeconfig: Path = Path("/dev/null"), namespace: str = "shop", patience_s: float = PATIENCE_S
+    ):
         self._command = [str(tool("helm", "helm")), f"--kubeconfig={kubeconfig}", f"--namespace={namespace}"]
-        self._environment = {"HOME": str(home)}
+        self._environment, self._patience_s = {"HOME": str(home)}, patience_s
 
     def attempt(self, *words: str | Path) -> subprocess.CompletedProcess[str]:
         return subprocess.run(
@@ -37,7 +39,7 @@ class Helm:
             env=self._environment,
             capture_output=True,
             text=True,
-            timeout=PATIENCE_S + 30,
+            timeout=self._patience_s + 30,
             preexec_fn=die_with_parent,
         )
 

@@ -165,9 +165,9 @@ class Pod(threading.Thread):
             self._former_logs += former
             self._note("started")
             self._report("Running", is_ready=False)
-            self._probe()
+            failed = self._probe()
             if root.service.poll() is None and not self._kubelet.is_closed:
-                self._end_container()
+                self._end_container(failed)
             if self._pod["spec"]["restartPolicy"] == "Never" or not self._goes_on():
                 break
             self._note("crashed")
@@ -178,8 +178,8 @@ class Pod(threading.Thread):
             self.restarts += 1
         return 0 if root.service and root.service.poll() == 0 else 1
 
-    def _probe(self) -> None:
-        """Returns when the container has ended, or has to."""
+    def _probe(self) -> Object:
+        """Returns when the container has ended, or has to. The result is the probe that has failed, or empty."""
         startup, liveness, readiness = (
             Probe(self.sandbox, f"{kind}Probe") for kind in ("startup", "liveness", "readiness")
         )
@@ -188,17 +188,19 @@ class Pod(threading.Thread):
             if startup.verdict is None:
                 startup.ask()
             elif not startup.verdict or liveness.ask() is False:
-                return
+                return self.sandbox.container["livenessProbe" if startup.verdict else "startupProbe"]
             elif bool(readiness.ask()) != is_ready:
                 is_ready = not is_ready
                 self._note("ready" if is_ready else "unready")
                 self._report("Running", is_ready)
+        return {}
 
-    def _end_container(self) -> None:
-        """preStop, SIGTERM, and at the end of the grace period SIGKILL."""
+    def _end_container(self, failed_probe: Object) -> None:
+        """preStop, SIGTERM, and at the end of the grace period SIGKILL. A probe may have its own period."""
         root = self.sandbox.root
         metadata = (self._current() or self._pod)["metadata"]
-        grace_s = metadata.get("deletionGracePeriodSeconds", self._pod["spec"]["terminationGracePeriodSeconds"])
+        grace_s = (self._pod["spec"] | failed_probe)["terminationGracePeriodSeconds"]
+        grace_s = metadata.get("deletionGracePeriodSeconds", grace_s)
         end = time.monotonic() + grace_s
         has_time = lambda: time.monotonic() < end and root.service.poll() is None and self._tick()
         if hook := self.sandbox.container.get("lifecycle", {}).get("preStop"):
@@ -210,9 +212,11 @@ class Pod(threading.Thread):
                 pass
             self.pre_stop = waiting.result() if waiting.done() else None
         self._note("stops")
-        self.sandbox.terminate()
+        self.sandbox.signal(signal.SIGTERM)
         while has_time():
             pass
+        self.sandbox.signal(signal.SIGKILL)
+        root.service.wait()
 
     def _tick(self) -> bool:
         """Lets a moment pass. Returns whether the test still runs."""

@@ -2,22 +2,18 @@
 
 import base64
 import json
-import shlex
-import subprocess
-import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
 from typing import TypeVar
 
+from chaos.client import Client
 from chaos.load import PARTITIONS, TOPIC, Load
 from kubernetes.control_plane import Api
 from kubernetes.helm import CHART, IMAGE, PATIENCE_S, Helm, Object
 from kubernetes.kubelet import TICK_S, Kubelet
 from support.deadline import wait_until
-from support.harness import REPOSITORY
-from support.reading import Entry
 
 T = TypeVar("T")
 
@@ -73,13 +69,8 @@ class Release:
 
     def ready(self) -> list[int]:
         """The nodes whose pods are ready, and are not being deleted."""
-        return sorted(
-            node
-            for pod in self.api.all("pods")
-            if (node := node_of(pod["metadata"]["name"])) is not None
-            and "deletionTimestamp" not in pod["metadata"]
-            and any(it["type"] == "Ready" and it["status"] == "True" for it in pod["status"].get("conditions", []))
-        )
+        nodes = (node_of(pod["metadata"]["name"]) for pod in self.api.all("pods") if is_ready(pod))
+        return sorted(node for node in nodes if node is not None)
 
     def wait_healed(self, count: int = 3) -> list[int]:
         """Waits for so many pods and members, and returns the number of replicas on each."""
@@ -107,53 +98,19 @@ class Release:
         turns = [what for _, what in staying if what in ("stops", "started")]
         assert turns == ["stops", "started"] * (len(turns) // 2), f"two nodes were down at once: {events}"
 
-    @contextmanager
-    def load(self, client: "Client | None" = None) -> Iterator[Load]:
-        """An idempotent producer and a group. In the end, each record must be there once, where it was acknowledged."""
-        client = client or Client(self.kubelet.inside, self.bootstrap)
+    def load(self, client: Client | None = None) -> AbstractContextManager[Load]:
+        """Creates the topic for `Client.load`."""
         self.chronik(f"topic create {TOPIC} --partitions {PARTITIONS}")
-        settings = (f"CLIENT_SETTINGS={json.dumps(client.settings)}", f"PYTHONPATH={REPOSITORY / 'tests'}")
-        command = client.command("env", *settings, sys.executable, "-m", "chaos.librdkafka_client")
-        load = Load(self.kubelet.folder, client.bootstrap, RATE, {"librdkafka": command})
-        try:
-            load.wait_for_progress()
-            load.take_stall()
-            yield load
-            load.wait_for_progress()
-            load.finish()
-        finally:
-            load.close()
-        broken = load.ledger.judge(client.read())
-        assert not any(broken.values()), broken
+        return (client or Client(self.kubelet.inside, self.bootstrap)).load(self.kubelet.folder, RATE)
+
+
+def is_ready(pod: Object) -> bool:
+    """And not being deleted."""
+    conditions = {it["type"]: it["status"] for it in pod["status"].get("conditions", [])}
+    return conditions.get("Ready") == "True" and "deletionTimestamp" not in pod["metadata"]
 
 
 def node_of(pod: str) -> int | None:
     """None for the pod of a hook."""
     ordinal = pod.removeprefix(f"{NAME}-")
     return int(ordinal) if ordinal.isdigit() else None
-
-
-class Client:
-    """Knows only the names of one hosts file. `settings` are those of librdkafka."""
-
-    def __init__(self, hosts: Path, bootstrap: str, settings: dict[str, str] | None = None):
-        self.bootstrap, self.settings = bootstrap, settings or {}
-        self._hosts = hosts
-
-    def command(self, *words: str) -> list[str]:
-        script = f'mount --bind {shlex.quote(str(self._hosts))} /etc/hosts && exec "$@"'
-        return ["unshare", "--mount", "sh", "-c", script, "sh", *words]
-
-    def kcat(self, *words: str) -> subprocess.CompletedProcess[str]:
-        settings = (word for key, value in self.settings.items() for word in ("-X", f"{key}={value}"))
-        command = self.command("kcat", "-b", self.bootstrap, *settings, *words)
-        return subprocess.run(command, input="", capture_output=True, text=True, timeout=PATIENCE_S)
-
-    def read(self) -> list[list[Entry]]:
-        """The topic of the load, by partition."""
-        done = self.kcat("-C", "-e", "-t", TOPIC, "-f", "%p %o %k %s\n")
-        assert done.returncode == 0, done.stderr
-        partitions: list[list[Entry]] = [[] for _ in range(PARTITIONS)]
-        for partition, offset, key, value in map(str.split, done.stdout.splitlines()):
-            partitions[int(partition)].append(Entry(int(offset), key.encode(), value.encode()))
-        return partitions

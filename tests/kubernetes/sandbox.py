@@ -6,7 +6,6 @@ import math
 import os
 import re
 import shutil
-import signal
 import subprocess
 from contextlib import suppress
 from pathlib import Path
@@ -119,10 +118,10 @@ class Sandbox:
                 (folder / name).unlink()
             self._projected[volume["name"]] = files
 
-    def terminate(self) -> None:
-        """Sends SIGTERM to the container, unless it has ended."""
+    def signal(self, number: int) -> None:
+        """Sends a signal to the container, unless it has ended."""
         with suppress(subprocess.CalledProcessError, ProcessLookupError):
-            os.kill(child_of(self.root.service.pid), signal.SIGTERM)
+            os.kill(child_of(self.root.service.pid), number)
 
     def close(self) -> None:
         self.is_open = False

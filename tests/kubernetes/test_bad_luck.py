@@ -1,10 +1,12 @@
 """What goes wrong under Kubernetes is survived, or refused in one line that says what to do."""
 
+import signal
 import time
 
 import pytest
 
-from kubernetes.release import NAME, WAIT, Client, Release
+from chaos.client import Client
+from kubernetes.release import NAME, WAIT, Release
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 
@@ -53,6 +55,16 @@ def test_a_rollout_waits_while_another_pod_is_away(release: Release):
             load.wait_for_progress()
             assert ("chronik-1", "stops") not in release.kubelet.events
             release.kubelet.away.clear()
+
+
+def test_a_frozen_node_is_restarted_after_the_grace_period_of_its_probe(release: Release):
+    """The period of the pod is longer than the test waits."""
+    release.install(*WAIT)
+    frozen = release.kubelet.pod("chronik-2")
+    frozen.sandbox.signal(signal.SIGSTOP)
+    release.wait("the readiness probe", lambda: release.ready() == [0, 1])
+    release.wait("a new container", lambda: frozen.restarts)
+    release.wait_healed()
 
 
 def test_two_empty_volumes_found_no_cluster_while_the_third_pod_is_away(release: Release):

@@ -7,10 +7,11 @@ import ssl
 
 import pytest
 
+from chaos.client import Client
 from chaos.load import TOPIC
 from kubernetes.control_plane import MACHINE_ADDRESS, Api, ControlPlane, Refused
 from kubernetes.helm import CHART, EXAMPLES, IMAGE, Helm
-from kubernetes.release import NAME, WAIT, Client, Release
+from kubernetes.release import NAME, WAIT, Release
 from security.certificates import Authority, Certificate
 from support.web import Endpoint
 

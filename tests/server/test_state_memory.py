@@ -120,7 +120,7 @@ def add_members(_broker: ChronikBroker, clients: Clients, count: int) -> None:
 
 
 def add_partitions(broker: ChronikBroker, clients: Clients, count: int) -> None:
-    connection = clients.enter_context(wire.Connection(broker.port, PATIENCE_S))
+    connection = clients.enter_context(wire.Connection(broker.port, PATIENCE_S, broker.host))
     for some in in_rounds(count, 500):
         assert raw.create_topic(connection, f"tenant-{some.start}", len(some)) == 0
 
@@ -129,11 +129,11 @@ def add_connections(broker: ChronikBroker, clients: Clients, count: int) -> None
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     resource.setrlimit(resource.RLIMIT_NOFILE, (most, most))
     for _ in range(count):
-        clients.enter_context(wire.Connection(broker.port, PATIENCE_S)).call(wire.API_VERSIONS, 0)
+        clients.enter_context(wire.Connection(broker.port, PATIENCE_S, broker.host)).call(wire.API_VERSIONS, 0)
 
 
 def add_sessions(broker: ChronikBroker, clients: Clients, count: int) -> None:
-    connection = clients.enter_context(wire.Connection(broker.port, PATIENCE_S))
+    connection = clients.enter_context(wire.Connection(broker.port, PATIENCE_S, broker.host))
     wanted = wire.array(struct.pack(">iqqi", one, 0, -1, MIB) for one in range(PARTITIONS))
     body = struct.pack(">iiiibii", -1, 0, 0, MIB, 0, 0, 0) + wire.array([wire.string("orders") + wanted])
     for _ in range(count):

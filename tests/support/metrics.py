@@ -25,10 +25,10 @@ def true_account(broker: ChronikBroker, unused_mib: float = 0) -> tuple[float, f
     return told, watch(f"about {told:.0f} MiB", held, lambda it: abs(it + unused_mib - told) < it / 5)
 
 
-def scrape(broker: ChronikBroker) -> dict[str, float]:
+def scrape(broker: ChronikBroker, timeout_s: float = DEADLINE_S) -> dict[str, float]:
     """All series of /metrics by name and labels."""
     url = f"http://{broker.host}:{broker.metrics_port}/metrics"
-    with urllib.request.urlopen(url, timeout=DEADLINE_S) as answer:
+    with urllib.request.urlopen(url, timeout=timeout_s) as answer:
         lines = answer.read().decode().splitlines()
     series = (line.rpartition(" ") for line in lines if not line.startswith("#"))
     return {name: float(value) for name, _space, value in series}

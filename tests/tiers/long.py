@@ -12,6 +12,8 @@ from tiers.gate import LINTING_COMPILER
 
 FOLDER = TARGET / "long"
 BUILD = "build"
+# The folder whose tests run under emulation, in the soak tier.
+EMULATED = "platforms"
 SIMULATOR = TARGET / "sim/chronik-sim"
 SEEDS_IN_A_RANGE = 60
 # A test waits for a broker or a client most of the time, so it takes this many to keep two cores busy.
@@ -72,7 +74,7 @@ NEEDS: dict[str, Work] = {
 
 def areas() -> list[str]:
     """Each folder with tests is an area, so that no test can be left out."""
-    return [*OF_RUST, *sorted({path.parent.name for path in REPOSITORY.glob("tests/*/test_*.py")})]
+    return [*OF_RUST, *sorted({path.parent.name for path in REPOSITORY.glob("tests/*/test_*.py")} - {EMULATED})]
 
 
 def stages(chosen: Sequence[str], for_pytest: Sequence[str]) -> dict[str, Work]:

@@ -5,7 +5,7 @@ import math
 import time
 from functools import partial
 
-from tiers import long, tools
+from tiers import long, platforms, tools
 from tiers.commands import TARGET, Shell
 
 FOLDER = TARGET / "soak"
@@ -19,16 +19,20 @@ ROUNDS = {
     "tests/table/test_table_kills.py": "CHRONIK_TABLE_FAULTS=200",
     "tests/table/test_table_speed.py::test_after_many_commits": "CHRONIK_TABLE_COMMITS=10000",
 }
+ARM64_TESTS = f"tests/{long.EMULATED}/test_arm64.py"
+ARM64_CRATES = ("protocol", "storage", "disk")
 
 
 def areas(minutes: int) -> dict[str, long.Work]:
-    """The work of each area. `rounds`, `month` and `mutants` have their own length."""
+    """The work of each area. All but `seeds` and `chaos` have their own length."""
     return {
         "seeds": partial(seeds, minutes),
         "chaos": partial(chaos, minutes),
         "rounds": rounds,
         "month": month,
         "mutants": mutants,
+        "vm": vm,
+        "arm64": arm64,
     }
 
 
@@ -69,3 +73,20 @@ def month(shell: Shell) -> None:
 def mutants(shell: Shell) -> None:
     """The simulator has to find every deliberate bug. A full run writes their table."""
     shell.run("cargo", "xtask", "mutants", *["--write"] * long.is_full())
+
+
+def vm(shell: Shell) -> None:
+    """The package and the chart in a virtual machine, with its own kernel, systemd and kubelet."""
+    needed = (tools.venv, tools.release_programs, tools.last_released_server, tools.image_base)
+    for prepare in (*needed, platforms.debian_disk, platforms.kubernetes_node):
+        prepare(shell)
+    shell.run(*tools.pytest("--build=release", "--no-skips", f"tests/{long.EMULATED}", f"--ignore={ARM64_TESTS}"))
+
+
+def arm64(shell: Shell) -> None:
+    """The unit tests of all that reads and writes the disk, and the server, compiled for arm64."""
+    for prepare in (tools.venv, tools.release_programs):
+        prepare(shell)
+    platforms.for_arm64(shell, "build", "--bin=chronik-server")
+    platforms.for_arm64(shell, "test", "--quiet", "--no-fail-fast", *(f"--package=chronik-{it}" for it in ARM64_CRATES))
+    shell.run(*tools.pytest("--build=release", "--no-skips", ARM64_TESTS))

@@ -119,12 +119,12 @@ def kubernetes(shell: Shell) -> None:
     from_conda_forge(shell, "kubernetes", "kubernetes-server=1.34", "kube-apiserver")
 
 
-def from_conda_forge(shell: Shell, folder: str, package: str, program: str) -> Path:
-    """Installs a package into a folder of `target`, and returns the path of its program."""
+def from_conda_forge(shell: Shell, folder: str, packages: str, program: str) -> Path:
+    """Installs packages, with spaces between them, into a folder of `target`. Returns the path of the program."""
     path = TARGET / folder / "bin" / program
     if not path.exists():
         channel = ("--override-channels", "--channel", "conda-forge")
-        shell.run("micromamba", "create", "--yes", "--quiet", "--prefix", TARGET / folder, *channel, package)
+        shell.run("micromamba", "create", "--yes", "--quiet", "--prefix", TARGET / folder, *channel, *packages.split())
     return path
 
 
@@ -199,9 +199,13 @@ def released_server_path(level: int) -> Path:
 
 def released_servers(shell: Shell) -> None:
     """The servers of the old releases, built once from the history. Only the programs are kept."""
-    for level, commit in old_releases().items():
-        if not released_server_path(level).is_file():
-            _build_release(shell, level, commit)
+    for level in old_releases():
+        _build_release(shell, level)
+
+
+def last_released_server(shell: Shell) -> None:
+    """Only the newest of those."""
+    _build_release(shell, max(old_releases()))
 
 
 def _jars(shell: Shell, project: str, folder: Path, *arguments: str) -> None:
@@ -214,8 +218,10 @@ def _jars(shell: Shell, project: str, folder: Path, *arguments: str) -> None:
         shutil.copy(pom, stamp)
 
 
-def _build_release(shell: Shell, level: int, commit: str) -> None:
-    path, variable = released_server_path(level), _server_variable(level)
+def _build_release(shell: Shell, level: int) -> None:
+    path, variable, commit = released_server_path(level), _server_variable(level), old_releases()[level]
+    if path.is_file():
+        return
     if os.environ.get(variable):
         raise Failed(f"{variable} names {path}, which is no file")
     path.parent.mkdir(parents=True, exist_ok=True)
