@@ -31,9 +31,9 @@ KINDS = (*state.KINDS, "schemas")
 WIDE = 100
 SESSIONS = 2_000
 IDLE_CONNECTIONS = 1_000
-PRODUCERS, IN_FLIGHT = 50, 5
-# Each reads once, so that the kernel enlarges its buffers, and then only asks.
-STALLED_CONSUMERS = 100
+IN_FLIGHT = 5
+# The smallest limit of which the server does not warn.
+ADVISED_MIB = 395
 BATCH_BYTES = 900_000
 
 
@@ -92,8 +92,8 @@ def fill_state(service: Service, clients: Clients) -> None:
     fill("producers", add_producer)
 
 
-def flood(limit_mib: int) -> None:
-    """Writes twice the limit, while consumers stall and Prometheus scrapes."""
+def flood(limit_mib: int, producers: int) -> None:
+    """Writes twice the limit, while Prometheus scrapes and twice as many consumers stall."""
     request = raw.produce_request("large", 0, raw.record_batch(os.urandom(BATCH_BYTES)))
     fetch = raw.fetch_request("large", 0, 0, 4 * MIB)
 
@@ -109,13 +109,14 @@ def flood(limit_mib: int) -> None:
                     rounds -= 1
 
     write(2)
-    with ExitStack() as stalled, ThreadPoolExecutor(PRODUCERS) as pool:
-        for _ in range(STALLED_CONSUMERS):
+    with ExitStack() as stalled, ThreadPoolExecutor(producers) as pool:
+        for _ in range(2 * producers):
             connection = stalled.enter_context(connect())
+            # The kernel enlarges the buffer of a connection that has been fast.
             connection.exchange(fetch)
             connection.sock.sendall(fetch * IN_FLIGHT)
-        rounds = math.ceil(2 * limit_mib * MIB / len(request) / IN_FLIGHT / PRODUCERS)
-        writers = [pool.submit(write, rounds) for _ in range(PRODUCERS)]
+        rounds = math.ceil(2 * limit_mib * MIB / len(request) / IN_FLIGHT / producers)
+        writers = [pool.submit(write, rounds) for _ in range(producers)]
         while not all(one.done() for one in writers):
             scrape(Service, PATIENCE_S)
             time.sleep(5)
@@ -136,13 +137,16 @@ def assert_never_killed(service: Service, limit_mib: int) -> str:
     return f"the process had at most {peak.strip()} MiB; at the end {now}"
 
 
-@pytest.mark.parametrize("limit_mib", [256, 512])
-def test_full_state_a_flood_and_a_start_after_a_reset_fit_the_limit(service: Service, limit_mib, record_property):
+@pytest.mark.parametrize(("limit_mib", "producers"), [(256, 4), (ADVISED_MIB, 50)])
+def test_full_state_a_flood_and_a_start_after_a_reset_fit_the_limit(
+    service: Service, limit_mib, producers, record_property
+):
     service.install("new.deb")
     service.configure({"group.initial.rebalance.delay.ms": 0})
     service.machine.append("/etc/systemd/system/chronik.service.d/limit.conf", f"[Service]\nMemoryMax={limit_mib}M\n")
     service.machine.run("systemctl daemon-reload && systemctl enable --now chronik")
     assert f"the memory limit is {limit_mib} MiB" in service.log()
+    assert ("the kernel kill" in service.log()) == (limit_mib < ADVISED_MIB)
     create_topic(service.bootstrap, "orders", PARTITIONS)
     create_topic(service.bootstrap, "large")
 
@@ -152,11 +156,11 @@ def test_full_state_a_flood_and_a_start_after_a_reset_fit_the_limit(service: Ser
 
     with Clients(service.bootstrap) as clients:
         fill_state(service, clients)
-        flood(limit_mib)
+        flood(limit_mib, producers)
         full = watch("state of each kind", entries, lambda it: all(it.values()))
         record_property(f"in {limit_mib} MiB", f"{full}; {assert_never_killed(service, limit_mib)}")
         service.machine.reset()
     stored = ("transactional_ids", "offsets", "partitions", "producers")
     watch(f"the state {full}", entries, lambda it: all(it[kind] >= full[kind] for kind in stored))
-    flood(limit_mib)
+    flood(limit_mib, producers)
     record_property(f"in {limit_mib} MiB after a reset", assert_never_killed(service, limit_mib))

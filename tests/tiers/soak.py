@@ -21,6 +21,12 @@ ROUNDS = {
 }
 ARM64_TESTS = f"tests/{long.EMULATED}/test_arm64.py"
 ARM64_CRATES = ("protocol", "storage", "disk")
+# These ask what is in the page cache, with preadv2, which QEMU 7.2 lacks.
+NEED_PREADV2 = (
+    "what_was_just_written_is_cached_and_what_is_not_there_is_not",
+    "a_file_is_pinned_where_its_bytes_are_at_hand_and_stays_when_its_name_is_gone",
+    "one_piece_is_read_ahead_and_no_more",
+)
 
 
 def areas(minutes: int) -> dict[str, long.Work]:
@@ -88,5 +94,6 @@ def arm64(shell: Shell) -> None:
     for prepare in (tools.venv, tools.release_programs):
         prepare(shell)
     platforms.for_arm64(shell, "build", "--bin=chronik-server")
-    platforms.for_arm64(shell, "test", "--quiet", "--no-fail-fast", *(f"--package=chronik-{it}" for it in ARM64_CRATES))
+    chosen = (*(f"--package=chronik-{it}" for it in ARM64_CRATES), "--", *(f"--skip={it}" for it in NEED_PREADV2))
+    platforms.for_arm64(shell, "test", "--quiet", "--no-fail-fast", *chosen)
     shell.run(*tools.pytest("--build=release", "--no-skips", ARM64_TESTS))
