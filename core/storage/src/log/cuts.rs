@@ -117,6 +117,12 @@ impl Cuts {
         })
     }
 
+    /// Whether the file of this segment is still to be cut.
+    pub(crate) fn shortens(&self, segment: SegmentId) -> bool {
+        let mut shortened = self.pending.iter().filter_map(|cut| cut.shortened);
+        shortened.any(|(id, _)| id == segment)
+    }
+
     /// A disk operation of the oldest cut is done. Returns whether it was the last one.
     pub(crate) fn operation_done(&mut self) -> bool {
         let state = self.pending.front_mut().map(|cut| &mut cut.state);

@@ -465,11 +465,11 @@ impl PartitionLog {
             .get(1)
             .is_some_and(|next| next.base_offset <= self.local_start)
         {
-            let whole = self
-                .segments
-                .front()
-                .is_none_or(|first| first.written_bytes == first.bytes);
-            if !whole {
+            // A write from before a cut may still be on its way. The cut outlasts it only by an operation on that file.
+            let is_at_rest = |first: &Segment| {
+                first.written_bytes == first.bytes && !self.cuts.shortens(first.id())
+            };
+            if !self.segments.front().is_none_or(is_at_rest) {
                 break;
             }
             gone.extend(self.segments.pop_front().map(|segment| segment.id()));

@@ -155,7 +155,7 @@ impl LogStore {
         let log = self.held(slot);
         let (file, log_id) = (log.file_of(id), log.log_id);
         let Some(segment) = log.segment(id) else {
-            // A log start or a later cut has let go of it meanwhile, and removes the file.
+            // A later cut has let go of it meanwhile, and removes the file.
             self.cut_done(slot, Ok(DiskData::Done));
             return;
         };

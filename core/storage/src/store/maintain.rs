@@ -174,7 +174,7 @@ impl LogStore {
     }
 
     /// Removes segments that lie below the local start, and that a deletion or an eviction had to leave: the active one,
-    /// and those that were not written whole. The latter are written now, and go at the next call.
+    /// those that were being cut, and those that were not written whole. The latter are written now, and go at the next call.
     #[inline]
     pub fn remove_emptied(&mut self, slot: LogSlot) {
         let Some(log) = self.log(slot) else { return };

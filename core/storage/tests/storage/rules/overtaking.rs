@@ -1,8 +1,9 @@
-//! Writes that overtake a sync.
+//! Writes that overtake a sync, or that a truncation overtakes.
 
+use chronik_sim_disk::Crash;
 use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
 
-use super::{LAZY, Story};
+use super::{DURABLE, LAZY, Story};
 
 /// Carries out all operations but syncs, and returns those.
 fn work_without_syncs(story: &mut Story) -> Vec<DiskRequest> {
@@ -61,4 +62,31 @@ fn a_log_with_flush_messages_has_one_sync_under_way() {
 #[test]
 fn a_segment_that_closes_during_a_sync_is_synced_after_it() {
     check(LAZY, i64::MAX);
+}
+
+#[test]
+fn a_write_from_before_a_truncation_does_not_count_although_the_log_start_has_passed_its_segment() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    story.append(id, 100);
+    story.drain();
+    // After a start, only the file says where its batches end.
+    story.crash(Crash::Kill);
+    let end = story.append(id, 9000);
+    story.commit();
+    let writes = story.shell.store.take_requests();
+    assert!(matches!(writes[0].op, DiskOp::Write { .. }), "{writes:?}");
+
+    story.model.truncate(&mut story.shell, id, end, false);
+    story.model.delete_records(&mut story.shell, id, end);
+    story.append(id, 200);
+    story.commit();
+    for write in writes {
+        carry_out(&mut story, write);
+    }
+    assert_eq!(story.of(id).written_end().0, end);
+    story.append(id, 300);
+    story.drain();
+    story.crash(Crash::Power);
+    assert_eq!(story.of(id).log_end.0, end + 2);
 }
