@@ -123,6 +123,12 @@ impl Cuts {
         shortened.any(|(id, _)| id == segment)
     }
 
+    /// Whether a cut after the oldest one takes this segment back as a whole.
+    pub(crate) fn later_removes(&self, segment: SegmentId) -> bool {
+        let mut later = self.pending.iter().skip(1);
+        later.any(|cut| cut.end <= segment.base_offset)
+    }
+
     /// A disk operation of the oldest cut is done. Returns whether it was the last one.
     pub(crate) fn operation_done(&mut self) -> bool {
         let state = self.pending.front_mut().map(|cut| &mut cut.state);

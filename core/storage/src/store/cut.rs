@@ -154,8 +154,8 @@ impl LogStore {
     fn locate(&mut self, slot: LogSlot, id: SegmentId, end: Offset) {
         let log = self.held(slot);
         let (file, log_id) = (log.file_of(id), log.log_id);
-        let Some(segment) = log.segment(id) else {
-            // A later cut has let go of it meanwhile, and removes the file.
+        let Some(segment) = log.segment(id).filter(|_| !log.cuts.later_removes(id)) else {
+            // A later cut has let go of it meanwhile, and removes the file. A segment of that name is a new one.
             self.cut_done(slot, Ok(DiskData::Done));
             return;
         };
@@ -221,11 +221,7 @@ impl LogStore {
         };
         let log = self.held_mut(slot);
         // A later cut may have taken the segment back as a whole and begun another of that name.
-        let is_gone = log
-            .cuts
-            .iter()
-            .skip(1)
-            .any(|later| later.end <= id.base_offset);
+        let is_gone = log.cuts.later_removes(id);
         if !is_gone && let Some(segment) = log.segment_mut(id.base_offset) {
             // A later cut may also have shortened it further.
             segment.truncate(position.min(segment.bytes));

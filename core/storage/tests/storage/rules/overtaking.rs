@@ -90,3 +90,27 @@ fn a_write_from_before_a_truncation_does_not_count_although_the_log_start_has_pa
     story.crash(Crash::Power);
     assert_eq!(story.of(id).log_end.0, end + 2);
 }
+
+#[test]
+fn a_truncation_does_not_empty_a_file_for_a_later_one_that_is_not_durable() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    while story.of(id).segments.len() < 2 {
+        story.append(id, 1000);
+        story.drain();
+    }
+    story.append(id, 1000);
+    story.shell.stop().unwrap();
+    story.crash(Crash::Kill);
+    let base = story.of(id).segments[1].base_offset.0;
+
+    story.model.truncate(&mut story.shell, id, base + 1, false);
+    story.shell.commit().unwrap();
+    story.model.truncate(&mut story.shell, id, base, false);
+    story.shell.deliver();
+    assert!(work_without_syncs(&mut story).is_empty());
+    story.crash(Crash::Kill);
+    let log = story.of(id);
+    assert_eq!(log.log_end.0, base + 1);
+    assert!(log.segments[1].bytes > 1000);
+}
