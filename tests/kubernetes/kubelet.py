@@ -216,6 +216,8 @@ class Pod(threading.Thread):
         while has_time():
             pass
         self.sandbox.signal(signal.SIGKILL)
+        # nsenter has stopped if its child was stopped.
+        root.service.send_signal(signal.SIGCONT)
         root.service.wait()
 
     def _tick(self) -> bool:
