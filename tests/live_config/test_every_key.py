@@ -80,6 +80,8 @@ def under_load(request: pytest.FixtureRequest, cluster: Cluster) -> Iterator[Loa
 def one(request: pytest.FixtureRequest) -> Iterator[Loaded]:
     root = scratch(request)
     broker = ChronikBroker(root, FILE_OF_ONE | bucket_in(root))
+    # Probes lower the budget to the smallest that is drawn, whose answers are short from the start.
+    broker.undrawn.add("chronik.memory.bytes")
     broker.data_dir.mkdir()
     subprocess.run(["tar", "xSf", STORED, "-C", broker.data_dir], check=True)
     with under_load(request, Cluster([broker])) as loaded:
@@ -158,6 +160,8 @@ def test_the_largest_values_stop_no_node(three: Loaded):
     # These are held to other values, or would rightly refuse the producer.
     left_out = ("heartbeat.interval.ms", ".level", "min.insync.replicas", "message.max.bytes")
     values |= {"default.replication.factor": 2**15 - 1, "num.partitions": 100_000, "chronik.offsets.record.version": 4}
+    values |= {"group.share.max.delivery.count.limit": 25, "group.share.max.partition.max.record.locks": 10_000}
+    values |= {"group.share.max.record.lock.duration.ms": 3_600_000}
     try:
         lab.set({key: value for key, value in values.items() if value and not key.endswith(left_out)})
         writer.wait_for_progress()
