@@ -98,7 +98,7 @@ def _edit(for_pytest: Sequence[str], is_release: bool) -> None:
     if is_release:
         tools.release_programs(shell)
     else:
-        tools.dev_programs(shell, "chronik-server", "chronik-hostile", "chronik-reference")
+        tools.dev_programs(shell, "chronik-server", "chronik-hostile", "chronik-race", "chronik-reference")
         tools.dev_bench(shell)
     everywhere = [] if any(map(_is_path, for_pytest)) else ["tests"]
     shell.run(*tools.pytest(f"--build={'release' if is_release else 'debug'}", *for_pytest, *everywhere))

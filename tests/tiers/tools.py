@@ -139,8 +139,8 @@ def dev_bench(shell: Shell) -> None:
 
 
 def release_programs(shell: Shell) -> None:
-    """The server as `cargo build --release` builds it, the reference server and the load generator."""
-    for chosen in ((*ALL_BUT_BENCH, "--bin=chronik-server", "--bin=chronik-reference"), BENCH):
+    """The server as `cargo build --release` builds it, the race with its reference server, and the load generator."""
+    for chosen in ((*ALL_BUT_BENCH, "--bin=chronik-server", "--bin=chronik-race", "--bin=chronik-reference"), BENCH):
         shell.run("cargo", "build", "--locked", "--release", *chosen)
 
 

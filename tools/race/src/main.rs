@@ -87,7 +87,7 @@ fn run(options: &Options) -> Result<(), String> {
         return volumes::run(options);
     }
     if let Some(at) = &options.keep_volume {
-        return volume::keep(at);
+        return volume::keep(at, options.volume);
     }
     let reports = match &options.from {
         Some(path) => report::read_all(path)?,

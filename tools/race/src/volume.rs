@@ -22,6 +22,15 @@ use crate::process::{Undo, run, run_on};
 
 const SECTOR_BYTES: f64 = 512.0;
 
+/// How fast and how large a volume is. The default speed is the base limit of AWS's gp3.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct Limits {
+    #[arg(long, hide = true, default_value_t = 125_000_000)]
+    volume_bytes_per_s: u32,
+    #[arg(long, hide = true, default_value_t = 5 << 10)]
+    volume_mib: usize,
+}
+
 /// A mounted volume. Dropped, it is gone.
 #[derive(Debug)]
 pub(crate) struct Volume {
@@ -81,14 +90,14 @@ impl Drop for Volume {
 }
 
 /// The life of a keeper. Prints the file with the device's counters once the volume is mounted.
-pub(crate) fn keep(at: &Path) -> Result<(), String> {
+pub(crate) fn keep(at: &Path, limits: Limits) -> Result<(), String> {
     for signal in [SIGHUP, SIGINT, SIGTERM] {
         signal_hook::flag::register(signal, Arc::default()).map_err(crate::at(at))?;
     }
     let file = at.with_extension("device");
     crate::write(&file, "")?;
     let kernel = fuse::mount(&file).map_err(crate::at(&file))?;
-    let server = thread::spawn(move || fuse::serve(&kernel));
+    let server = thread::spawn(move || fuse::serve(&kernel, limits));
     let held = hold(&file, at);
     // It ends when the last user of the volume has.
     let served = server.join().map_err(|_panic| "the volume panicked")?;

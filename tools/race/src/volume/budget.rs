@@ -1,10 +1,10 @@
-//! When a request is done, under the base limits of AWS's gp3. Reads and writes share them, in the order of arrival.
+//! When a request is done, under the limits of a cloud's volume. Reads and writes share them, in the order of arrival.
 
 use std::time::Duration;
 
 /// A larger request counts as several operations.
 pub(super) const OPERATION_BYTES: u32 = 256 << 10;
-const BYTES_PER_S: u32 = 125_000_000;
+/// The base limit of AWS's gp3.
 const OPERATIONS_PER_S: u32 = 3_000;
 /// Of each request. Those of concurrent requests overlap.
 const LATENCY: Duration = Duration::from_micros(500);
@@ -12,18 +12,27 @@ const LATENCY: Duration = Duration::from_micros(500);
 const BURST: Duration = Duration::from_millis(10);
 
 /// Up to when each allowance is spent. All times count from the start of the volume.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Budget {
+    bytes_per_s: u32,
     bytes: Duration,
     operations: Duration,
 }
 
 impl Budget {
+    pub(super) const fn new(bytes_per_s: u32) -> Self {
+        Self {
+            bytes_per_s,
+            bytes: Duration::ZERO,
+            operations: Duration::ZERO,
+        }
+    }
+
     /// Returns when a request that arrives now is done. That is never before an earlier one.
     pub(super) fn spend(&mut self, now: Duration, bytes: u32) -> Duration {
         let (second, earliest) = (Duration::from_secs(1), now.saturating_sub(BURST));
         let operations = bytes.div_ceil(OPERATION_BYTES);
-        self.bytes = self.bytes.max(earliest) + second * bytes / BYTES_PER_S;
+        self.bytes = self.bytes.max(earliest) + second * bytes / self.bytes_per_s;
         self.operations = self.operations.max(earliest) + second * operations / OPERATIONS_PER_S;
         now.max(self.bytes).max(self.operations) + LATENCY
     }
@@ -35,7 +44,7 @@ mod tests {
 
     /// So many requests of so many bytes arrive together at a volume that has long been idle.
     fn check(requests: &[(usize, u32)], last_done_ms: f64) {
-        let (mut budget, now) = (Budget::default(), Duration::from_secs(60));
+        let (mut budget, now) = (Budget::new(125_000_000), Duration::from_secs(60));
         let sizes = requests.iter().flat_map(|it| vec![it.1; it.0]);
         let done = Vec::from_iter(sizes.map(|bytes| budget.spend(now, bytes)));
         assert!(done.is_sorted());

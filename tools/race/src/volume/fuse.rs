@@ -14,8 +14,9 @@ use bytes::{Buf, BufMut};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::{Errno, read, writev};
 
+use super::Limits;
 use super::budget::{Budget, OPERATION_BYTES};
-use super::memory::{Memory, VOLUME_BYTES};
+use super::memory::Memory;
 
 const PAGE_BYTES: u32 = 4_096;
 /// Requests that the kernel hands over before one is answered.
@@ -60,8 +61,9 @@ pub(super) fn mount(at: &Path) -> io::Result<File> {
 }
 
 /// Answers until the file is unmounted and closed.
-pub(super) fn serve(kernel: &File) -> Result<(), Errno> {
-    let (mut file, mut budget) = (Memory::new(), Budget::default());
+pub(super) fn serve(kernel: &File, limits: Limits) -> Result<(), Errno> {
+    let mut file = Memory::new(limits.volume_mib << 20);
+    let mut budget = Budget::new(limits.volume_bytes_per_s);
     let mut request = vec![0; (OPERATION_BYTES + PAGE_BYTES) as usize];
     let (mut replies, started) = (VecDeque::<Reply>::new(), Instant::now());
     let mut step = || {
@@ -97,7 +99,7 @@ fn answer(request: &[u8], file: &mut Memory, spend: impl FnOnce(u32) -> Duration
     };
     match operation {
         INIT => reply.body = init_out(),
-        GETATTR => reply.body = attr_out(),
+        GETATTR => reply.body = attr_out(file.bytes()),
         OPEN => reply.body = vec![0; 16],
         READ | WRITE => {
             let (mut fields, content) = body.split_at(IN_BYTES);
@@ -146,10 +148,10 @@ fn init_out() -> Vec<u8> {
     out
 }
 
-fn attr_out() -> Vec<u8> {
+fn attr_out(bytes: usize) -> Vec<u8> {
     let mut out = vec![0; 104];
     (&mut out[..]).put_u64_ne(u32::MAX.into()); // attr_valid
-    (&mut out[24..]).put_u64_ne(VOLUME_BYTES as u64); // size
+    (&mut out[24..]).put_u64_ne(bytes as u64); // size
     (&mut out[76..]).put_u32_ne(libc::S_IFREG | 0o600); // mode
     (&mut out[80..]).put_u32_ne(1); // nlink
     out

@@ -5,9 +5,8 @@
 
 use std::ops::Range;
 
-pub(super) const VOLUME_BYTES: usize = 5 << 30;
 /// About what a scene writes to a volume.
-const TOUCHED_BYTES: usize = 3 << 29;
+const TOUCHED_PERCENT: usize = 30;
 const BLOCK_BYTES: usize = 4_096;
 
 pub(super) struct Memory {
@@ -20,14 +19,18 @@ pub(super) struct Memory {
 
 impl Memory {
     /// A volume of zeros. It takes some seconds.
-    pub(super) fn new() -> Self {
-        let mut blocks = vec![0; BLOCK_BYTES + VOLUME_BYTES];
-        std::hint::black_box(&mut blocks[..TOUCHED_BYTES]).fill(0);
+    pub(super) fn new(bytes: usize) -> Self {
+        let mut blocks = vec![0; BLOCK_BYTES + bytes];
+        std::hint::black_box(&mut blocks[..bytes / 100 * TOUCHED_PERCENT]).fill(0);
         Self {
             blocks,
-            places: vec![0; VOLUME_BYTES / BLOCK_BYTES],
+            places: vec![0; bytes / BLOCK_BYTES],
             newest: 0,
         }
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.places.len() * BLOCK_BYTES
     }
 
     pub(super) fn read(&self, range: Range<usize>) -> impl Iterator<Item = &[u8]> {
