@@ -15,7 +15,7 @@ PIP_INSTALL = (PYTHON, "-m", "pip", "install", "--quiet", "--no-compile", "--dis
 REQUIREMENTS = REPOSITORY / "tests/requirements.txt"
 CONSOLE = REPOSITORY / "features/console/web"
 # The highest level of `chronik.version` that the server under test knows.
-NEWEST_LEVEL = 3
+NEWEST_LEVEL = 4
 # What pytest ends with when it has selected no test.
 NO_TESTS = 5
 # The load generator's librdkafka needs a C++ compiler and make, and changes the features of what the server uses.

@@ -23,8 +23,10 @@ impl Level {
     pub const TWO: Self = Self(2);
     /// Nodes compare their clocks, and leaders send batches without being asked.
     pub const THREE: Self = Self(3);
+    /// A push names the offset that it continues.
+    pub const FOUR: Self = Self(4);
     /// The highest level that this program knows.
-    pub const NEWEST: Self = Self::THREE;
+    pub const NEWEST: Self = Self::FOUR;
 
     /// Whether a cluster at this level may use `what`, which came with the level `needed`.
     ///

@@ -7,9 +7,11 @@
 //! change   topic id | partition | subscription | 0 | leader epoch | end | last epoch | log start | durable end
 //!                                              | 1 | log start | durable end
 //!                                              | 2
-//! push     correlation id 0 | entries to the end of the frame
-//! entry    topic id | partition | subscription | error code | high watermark | log start | batches
+//! push     version, in place of a correlation id | entries to the end of the frame
+//! entry    topic id | partition | subscription | error code | high watermark | log start | continued offset | batches
 //! ```
+//!
+//! Only version 1 has the continued offset, and only in entries without an error.
 
 use bytes::{Bytes, BytesMut};
 use chronik_model::{
@@ -23,6 +25,8 @@ use crate::{Reader, RequestHeader, WireError, Writer};
 /// The API key of a report. It has only version 0.
 pub const REPORT: i16 = 10_021;
 
+/// The version of a push whose entries name the offset that they continue.
+const CONTINUING: i32 = 1;
 /// Batches up to this size are copied into a push. Larger ones are sent from where they are.
 const COPIED_BYTES: usize = 4096;
 /// Room for a report of a few changes, and for a push of a few small records.
@@ -145,6 +149,14 @@ impl Report {
     }
 }
 
+/// Where an entry of a push belongs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Place {
+    pub subscription: i32,
+    /// The end of the batches that were sent before it, from level 4 on.
+    pub continues: Option<Offset>,
+}
+
 /// A push while it is put together.
 #[derive(Debug, Default)]
 pub struct PushWriter {
@@ -152,6 +164,8 @@ pub struct PushWriter {
     own: BytesMut,
     /// Large batches, each with its place in `own`.
     shared: Vec<(usize, Bytes)>,
+    /// The first entry without an error decides it.
+    version: Option<i32>,
 }
 
 impl PushWriter {
@@ -162,16 +176,24 @@ impl PushWriter {
     }
 
     /// Adds the leader's offsets, and the batches that follow those it has sent. There may be none.
+    ///
+    /// # Panics
+    /// Only some entries name the offset that they continue.
     pub fn records(
         &mut self,
         partition: TopicPartition,
-        subscription: i32,
+        place: Place,
         [high_watermark, log_start]: [Offset; 2],
         pieces: Vec<Bytes>,
     ) {
-        let mut writer = self.entry(partition, subscription, ErrorCode::None);
+        let version = place.continues.map_or(0, |_| CONTINUING);
+        assert_eq!(*self.version.get_or_insert(version), version);
+        let mut writer = self.entry(partition, place.subscription, ErrorCode::None);
         writer.i64(high_watermark.0);
         writer.i64(log_start.0);
+        if let Some(offset) = place.continues {
+            writer.i64(offset.0);
+        }
         writer.long_length(pieces.iter().map(Bytes::len).sum());
         for piece in pieces {
             match piece.len() <= COPIED_BYTES {
@@ -196,6 +218,8 @@ impl PushWriter {
     #[must_use]
     pub fn finish(mut self) -> Vec<Bytes> {
         self.begin();
+        let version = self.own.get_mut(4..8).expect("it follows the prefix");
+        version.copy_from_slice(&self.version.unwrap_or(0).to_be_bytes());
         let shared_bytes = self.shared.iter().map(|(_, it)| it.len()).sum();
         seal_frame(&mut self.own, shared_bytes).expect("a window and a batch are smaller");
         let (mut own, mut taken) = (self.own.freeze(), 0);
@@ -225,27 +249,36 @@ impl PushWriter {
     }
 }
 
-/// The entries of a push, whose frame comes without its length prefix, and the subscription of each.
+/// The entries of a push, whose frame comes without its length prefix, and the place of each.
 ///
 /// # Errors
 /// The frame is something else.
-pub fn decode_push(frame: &Bytes) -> Result<(Vec<ReplicaRecords>, Vec<i32>), WireError> {
+pub fn decode_push(frame: &Bytes) -> Result<(Vec<ReplicaRecords>, Vec<Place>), WireError> {
     let mut reader = Reader::new(frame, false);
-    let (mut entries, mut subscriptions) = (Vec::new(), Vec::new());
-    reader.i32()?;
+    let (mut entries, mut places) = (Vec::new(), Vec::new());
+    let version = reader.i32()?.cast_unsigned();
+    if version > CONTINUING.cast_unsigned() {
+        return Err(WireError::UnexpectedTag { tag: version });
+    }
     while reader.remaining() > 0 {
         let (partition, subscription) = read_subscription(&mut reader)?;
-        subscriptions.push(subscription);
+        let error_code = reader.i16()?;
+        let (high_watermark, log_start) = (Offset(reader.i64()?), Offset(reader.i64()?));
+        let continues = (version > 0 && error_code == 0).then(|| reader.i64().map(Offset));
+        places.push(Place {
+            subscription,
+            continues: continues.transpose()?,
+        });
         entries.push(ReplicaRecords {
             partition,
-            error_code: reader.i16()?,
-            high_watermark: Offset(reader.i64()?),
-            log_start: Offset(reader.i64()?),
+            error_code,
+            high_watermark,
+            log_start,
             diverging: None,
             records: reader.bytes()?,
         });
     }
-    Ok((entries, subscriptions))
+    Ok((entries, places))
 }
 
 fn write_subscription(writer: &mut Writer<'_>, partition: TopicPartition, number: i32) {
@@ -307,11 +340,36 @@ mod tests {
     }
 
     #[test]
+    fn a_push_without_a_continued_offset_has_the_bytes_of_level_3() {
+        let body = |continues| {
+            let place = Place {
+                subscription: 3,
+                continues,
+            };
+            let mut push = PushWriter::default();
+            push.records(PARTITION, place, [Offset(5), Offset(4)], vec!["a".into()]);
+            let frame = Bytes::from(push.finish().concat()).slice(4..);
+            assert_eq!(decode_push(&frame).unwrap().1, [place]);
+            frame
+        };
+        let [four, five, six] = [4_i64, 5, 6].map(i64::to_be_bytes);
+        let entry = [&[1; 16][..], &[0, 0, 0, 2, 0, 0, 0, 3, 0, 0], &five, &four].concat();
+        let batches = b"\0\0\0\x01a";
+        assert_eq!(body(None), [&[0; 4][..], &entry, batches].concat());
+        let continuing = [&[0, 0, 0, 1][..], &entry, &six, batches].concat();
+        assert_eq!(body(Some(Offset(6))), continuing);
+    }
+
+    #[test]
     fn a_push_shares_large_batches_and_keeps_their_order() {
         let large = Bytes::from(vec![7; COPIED_BYTES + 1]);
         let sent = vec!["a".into(), large.clone(), large.clone(), "b".into()];
         let mut push = PushWriter::default();
-        push.records(PARTITION, 1, [Offset(5), Offset(3)], sent.clone());
+        let place = Place {
+            subscription: 1,
+            continues: Some(Offset(4)),
+        };
+        push.records(PARTITION, place, [Offset(5), Offset(3)], sent.clone());
         push.end(PARTITION, 2);
         let pieces = push.finish();
         let shared = pieces.iter().filter(|it| it.as_ptr() == large.as_ptr());
@@ -322,11 +380,11 @@ mod tests {
             prefix,
             u32::try_from(frame.len()).unwrap().to_be_bytes()[..]
         );
-        let (entries, subscriptions) = decode_push(&frame).unwrap();
+        let (entries, places) = decode_push(&frame).unwrap();
         let [records, end] = &entries[..] else {
             panic!("{entries:?}")
         };
-        assert_eq!(subscriptions, [1, 2]);
+        assert_eq!((places[0], places[1].subscription), (place, 2));
         assert_eq!((records.high_watermark.0, records.log_start.0), (5, 3));
         assert_eq!(records.records, sent.concat());
         assert!(records.error_code == 0 && end.error_code != 0);

@@ -17,10 +17,10 @@ use chronik_messages::{
     Ticket,
 };
 use chronik_model::{
-    BrokerEpoch, ErrorCode, LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition, mutant,
+    BrokerEpoch, ErrorCode, Form, LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition, mutant,
 };
 use chronik_protocol::fetch::replica::{RESPONSE_BYTES, ReplicaPosition};
-use chronik_protocol::stream::{Change, ChangeKind, PushWriter, Report};
+use chronik_protocol::stream::{Change, ChangeKind, Place, PushWriter, Report};
 use chronik_replication::Position;
 use chronik_storage::LogSlot;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
@@ -299,7 +299,7 @@ impl Stream {
         if from < log_start.max(log.local_start) || (from < bound && from < log.tail_start()) {
             return None;
         }
-        let mut batches = Vec::new();
+        let (place, mut batches) = (subscription.place(replicas), Vec::new());
         if from < bound {
             let (node_id, replica) = (self.follower.0, &replicas.led(slot).replica);
             if throttles.has(partition, node_id) && !replica.awaits(node_id) {
@@ -336,7 +336,7 @@ impl Stream {
             return Some(());
         }
         let offsets = subscription.tell(replicas, slot);
-        (self.push).records(partition, subscription.number, offsets, batches);
+        (self.push).records(partition, place, offsets, batches);
         if subscription.next < bound {
             self.note_news(partition);
         }
@@ -355,7 +355,7 @@ impl Stream {
                 && replicas.led(slot).replica.high_watermark() != subscription.sent_high_watermark
             {
                 let offsets = subscription.tell(replicas, slot);
-                (self.push).records(partition, subscription.number, offsets, Vec::new());
+                (self.push).records(partition, subscription.place(replicas), offsets, Vec::new());
             }
         }
     }
@@ -421,6 +421,15 @@ impl Subscription {
             (epoch == self.leader_epoch || mutant!(SubscriptionOutlivesEpoch))
                 && replicas.held_log(*slot).failed.is_none()
         })
+    }
+
+    /// The place of the next entry.
+    fn place(&self, replicas: &Replicas) -> Place {
+        let is_named = Form::Field("continued offset").level() <= replicas.view().image.level();
+        Place {
+            subscription: self.number,
+            continues: is_named.then_some(self.next),
+        }
     }
 
     /// The high watermark and the log start for an entry.

@@ -47,7 +47,11 @@ impl Form<'_> {
         const ONE: Option<Level> = Some(Level::ONE);
         const TWO: Option<Level> = Some(Level::TWO);
         const THREE: Option<Level> = Some(Level::THREE);
+        const FOUR: Option<Level> = Some(Level::FOUR);
         match self {
+            // Level 4, which is not released.
+            Self::Field("continued offset") => FOUR,
+
             // Level 3, which is released.
             Self::Field("clock") => THREE,
             Self::Key("chronik.retention.hold.bytes" | "chronik.retention.hold.ms") => THREE,
@@ -193,8 +197,9 @@ mod tests {
         "journal",
         "snapshot",
     ];
-    const FIELDS: [&str; 9] = [
+    const FIELDS: &[&str] = &[
         "clock",
+        "continued offset",
         "address range",
         "lag",
         "longest transaction",
@@ -255,7 +260,7 @@ mod tests {
     /// Far more forms than there are, without keys.
     fn candidates() -> Vec<Form<'static>> {
         let mut forms = Vec::from(TOPICS.map(Form::InternalTopic));
-        forms.extend(FIELDS.map(Form::Field));
+        forms.extend(FIELDS.iter().copied().map(Form::Field));
         for number in 0..=u8::MAX {
             let kinds = [
                 Form::Cause,

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use chronik_messages::{FetchKind, Message, PeersInput};
 use chronik_model::{BrokerEpoch, Mono, NodeId, Offset, TopicPartition, mutant};
 use chronik_protocol::fetch::replica::{MAX_WAIT_MS, ReplicaPosition, ReplicaRecords};
-use chronik_protocol::stream::{Change, ChangeKind, Report, decode_push};
+use chronik_protocol::stream::{Change, ChangeKind, Place, Report, decode_push};
 use chronik_storage::LogStore;
 use rustc_hash::FxHashMap;
 
@@ -178,7 +178,7 @@ impl Shard {
     /// A leader has sent a push, or its connection is lost.
     pub(crate) fn pushed(&mut self, leader: NodeId, frame: Option<&Bytes>, out: &mut ShardOutputs) {
         // Whatever the leader has sent in place of a push, it has to say again in answer to a Fetch.
-        let Some((mut entries, numbers)) = frame.and_then(|it| decode_push(it).ok()) else {
+        let Some((mut entries, places)) = frame.and_then(|it| decode_push(it).ok()) else {
             if !mutant!(LostStreamKeepsSubscriptions) {
                 for (partition, subscription) in self.following.streams.lose(leader) {
                     let kind = FetchKind::InSync;
@@ -199,8 +199,8 @@ impl Shard {
         }
         self.replicas
             .detach_kept(&mut entries, frame.map_or(0, Bytes::len));
-        for (entry, number) in entries.iter().zip(numbers) {
-            self.take_entry(leader, number, entry, out);
+        for (entry, place) in entries.iter().zip(places) {
+            self.take_entry(leader, place, entry, out);
         }
         // No request follows whose turn could end: copies that go past the journal would wait for one.
         self.replicas.store.end_turn();
@@ -209,12 +209,12 @@ impl Shard {
     fn take_entry(
         &mut self,
         leader: NodeId,
-        number: i32,
+        place: Place,
         entry: &ReplicaRecords,
         out: &mut ShardOutputs,
     ) {
         let (partition, streams) = (entry.partition, &mut self.following.streams);
-        let known = streams.subscriptions.get(&partition);
+        let (known, number) = (streams.subscriptions.get(&partition), place.subscription);
         let is_it = |it: &&Subscription| (it.leader, it.number) == (leader, number);
         let Some(mut followed) = known.filter(is_it).map(|it| it.followed) else {
             // A report that crosses the loss of a connection goes on the next one. Its subscriptions would use up the window.
@@ -223,8 +223,12 @@ impl Shard {
             }
             return;
         };
-        let is_taken =
-            entry.error_code == 0 && self.take_records(&mut followed, entry, out).is_ok();
+        // A later batch looks like one behind a gap that compaction has left.
+        let log_end = self.replicas.held_log(followed.slot).log_end;
+        let is_next = place.continues.is_none_or(|it| it == log_end) || mutant!(AnyPushContinues);
+        let is_taken = entry.error_code == 0
+            && is_next
+            && self.take_records(&mut followed, entry, out).is_ok();
         let kind = kind_for(self.replicas.held_log(followed.slot), entry);
         if !is_taken || kind == FetchKind::CatchUp {
             (self.following).assign(partition, followed, Session { leader, kind });

@@ -32,6 +32,8 @@ struct Leader {
     window_bytes: usize,
     now: Now,
     frames: u64,
+    /// The offset that each entry has continued.
+    continued: Vec<Option<i64>>,
 }
 
 impl Leader {
@@ -52,6 +54,7 @@ impl Leader {
             window_bytes,
             now: Now::default(),
             frames: 0,
+            continued: Vec::new(),
         };
         leader.see_view();
         for index in (0..).take(partitions) {
@@ -70,7 +73,12 @@ impl Leader {
             };
             frame.joined()
         });
-        let entries = frames.flat_map(|it: Bytes| decode_push(&it.slice(4..)).unwrap().0);
+        let entries = frames.flat_map(|it: Bytes| {
+            let (entries, places) = decode_push(&it.slice(4..)).unwrap();
+            let continued = places.iter().map(|it| Some(it.continues?.0));
+            self.continued.extend(continued);
+            entries
+        });
         let entries = entries.map(|it| {
             let offsets = batches(&it.records).map(|it| it.unwrap().header().base_offset().0);
             match it.error_code {
@@ -175,6 +183,7 @@ fn t9_batches_leave_unasked_and_count_when_they_are_reported_as_durable() {
     assert_eq!(leader.durable(0, 1), []);
     assert_eq!(leader.replica().high_watermark(), Offset(1));
     assert_eq!(leader.produce(0), [Sent(0, vec![2], 1)]);
+    assert_eq!(leader.continued, [0, 0, 1, 2].map(Some));
 }
 
 chronik_model::killed_by!(

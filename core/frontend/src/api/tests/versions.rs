@@ -230,7 +230,7 @@ fn api_versions(cluster: &mut Cluster, version: i16) {
             ("share.version", 2),
             ("streams.version", 1),
             ("transaction.version", 2),
-            ("chronik.version", 3),
+            ("chronik.version", 4),
         ];
         assert_eq!(
             levels,

@@ -95,6 +95,14 @@ impl Follower {
     }
 
     fn push(&mut self, subscription: i32, offset: i64, high_watermark: i64) -> Vec<Heard> {
+        let place = Place {
+            subscription,
+            continues: Some(Offset(offset)),
+        };
+        self.push_at(place, offset, high_watermark)
+    }
+
+    fn push_at(&mut self, place: Place, offset: i64, high_watermark: i64) -> Vec<Heard> {
         let mut builder = BatchBuilder::new(BatchSpec {
             base_offset: Offset(offset),
             leader_epoch: chronik_model::LeaderEpoch(0),
@@ -103,7 +111,7 @@ impl Follower {
         builder.append(0, None, None, &[]).unwrap();
         let (mut push, batch) = (PushWriter::default(), builder.finish().unwrap());
         let offsets = [Offset(high_watermark), Offset::ZERO];
-        push.records(self.partition, subscription, offsets, vec![batch.into()]);
+        push.records(self.partition, place, offsets, vec![batch.into()]);
         let frame = Bytes::from(push.finish().concat()).slice(4..);
         self.step(ShardInput::Pushed(LEADER, Some(frame)))
     }
@@ -147,6 +155,28 @@ fn t9_batches_are_appended_as_they_come_and_reported_when_they_are_durable() {
     }
     assert_eq!(follower.commit(), [Durable(2)]);
 }
+
+#[test]
+fn t9_a_gap_is_taken_only_from_a_push_that_continues_the_log() {
+    let outcome = |continues: Option<i64>| {
+        let place = Place {
+            subscription: 1,
+            continues: continues.map(Offset),
+        };
+        let mut follower = Follower::new();
+        (follower.push_at(place, 5, 0), follower.log_end())
+    };
+    assert_eq!(outcome(Some(0)), (vec![], 6));
+    let refused = vec![Unsubscribe(1), Fetch(FetchKind::InSync)];
+    assert_eq!(outcome(Some(5)), (refused, 0));
+    // Below level 4 nothing tells the two apart.
+    assert_eq!(outcome(None), (vec![], 6));
+}
+
+chronik_model::killed_by!(
+    AnyPushContinues,
+    t9_a_gap_is_taken_only_from_a_push_that_continues_the_log
+);
 
 #[test]
 fn after_a_lost_connection_it_fetches_from_what_is_durable() {
