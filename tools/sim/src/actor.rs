@@ -86,6 +86,8 @@ pub enum ActorInput {
     Opened(Link),
     /// Bytes in order, cut anywhere.
     Received(Link, Bytes),
+    /// The broker has read so many more bytes of it. Only where links have a throughput.
+    Drained(Link, usize),
     /// The connection was refused, closed or reset; nothing more comes from it.
     Lost(Link),
     /// The faults are over: finish what is under way, begin nothing new.

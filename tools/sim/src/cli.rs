@@ -25,7 +25,7 @@ use chronik_sim::launch::Launch;
 use chronik_sim::plan::FaultKind;
 use chronik_sim::run::{Options, Report, Share};
 use chronik_sim::scenario::{MOST_BROKERS, parse_kinds};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use self::range::Seeded;
 
@@ -101,6 +101,9 @@ struct DrawArgs {
     /// Which seeds have share groups and streams groups
     #[arg(long, value_enum, default_value = "sometimes")]
     queues: Share,
+    /// Which seeds have disks and links with a throughput, and clients that send more
+    #[arg(long, value_enum, default_value = "never")]
+    overload: Share,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -195,6 +198,7 @@ impl DrawArgs {
             upgrade: self.upgrade,
             tiering: self.tiering,
             queues: self.queues,
+            overload: self.overload,
             ..defaults
         }
     }
@@ -224,36 +228,20 @@ impl DrawArgs {
             (fewest, most) if fewest == most => words.push_str(&format!(" --brokers {most}")),
             (fewest, most) => words.push_str(&format!(" --brokers {fewest}..{most}")),
         }
-        words.push_str(match self.transactions {
-            Share::Never => " --transactions never",
-            Share::Sometimes => "",
-            Share::Always => " --transactions always",
-        });
-        words.push_str(match self.access {
-            Share::Never => " --access never",
-            Share::Sometimes => "",
-            Share::Always => " --access always",
-        });
-        words.push_str(match self.sickness {
-            Share::Never => " --sickness never",
-            Share::Sometimes => "",
-            Share::Always => " --sickness always",
-        });
-        words.push_str(match self.upgrade {
-            Share::Never => " --upgrade never",
-            Share::Sometimes => "",
-            Share::Always => " --upgrade always",
-        });
-        words.push_str(match self.tiering {
-            Share::Never => "",
-            Share::Sometimes => " --tiering sometimes",
-            Share::Always => " --tiering always",
-        });
-        words.push_str(match self.queues {
-            Share::Never => " --queues never",
-            Share::Sometimes => "",
-            Share::Always => " --queues always",
-        });
+        let defaults = Options::default();
+        for (name, share, default) in [
+            ("transactions", self.transactions, defaults.transactions),
+            ("access", self.access, defaults.access),
+            ("sickness", self.sickness, defaults.sickness),
+            ("upgrade", self.upgrade, defaults.upgrade),
+            ("tiering", self.tiering, defaults.tiering),
+            ("queues", self.queues, defaults.queues),
+            ("overload", self.overload, defaults.overload),
+        ] {
+            if let Some(value) = share.to_possible_value().filter(|_| share != default) {
+                words.push_str(&format!(" --{name} {}", value.get_name()));
+            }
+        }
         #[cfg(mutants)]
         if let Some(mutant) = self.mutant {
             words.push_str(&format!(" --mutant {mutant}"));
@@ -278,7 +266,9 @@ impl Seeded for DrawArgs {
             (1, _, Share::Always) => &["fault-rot", "fault-wipe", "bucket-bases", "levels-raised"],
             (_, _, Share::Always) => &["levels-raised"],
             (1, Share::Always, _) => &["fault-rot", "fault-wipe"],
-            (1, ..) if self.queues == Share::Always => &["fault-rot", "fault-wipe"],
+            (1, ..) if [self.queues, self.overload].contains(&Share::Always) => {
+                &["fault-rot", "fault-wipe"]
+            }
             _ => &[],
         }
     }
@@ -372,6 +362,7 @@ mod tests {
             "chronik-sim run --seed 7 --access never",
             "chronik-sim run --seed 7 --tiering always",
             "chronik-sim run --seed 7 --queues never",
+            "chronik-sim run --seed 7 --overload always",
             "chronik-sim run --seed 7 --brokers 3 --sickness always",
         ] {
             let parsed = Cli::try_parse_from(line.split_whitespace()).unwrap();

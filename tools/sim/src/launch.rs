@@ -46,6 +46,7 @@ impl Launch {
             upgrade: share(scenario.has_upgrade),
             tiering: share(scenario.has_tiering),
             queues: share(scenario.has_queues),
+            overload: share(scenario.has_overload),
             ..Options::of_brokers(scenario.brokers..=scenario.brokers)
         };
         if let Faults::Drawn(kinds) = &scenario.faults {
@@ -104,6 +105,7 @@ impl Launch {
             has_upgrade: setup.raise_at.is_some(),
             has_tiering: setup.tiering.is_some(),
             has_queues: setup.queues.is_some(),
+            has_overload: setup.overload.is_some(),
             duration_ns: Some(setup.duration_ns),
             idle: self.idle.clone(),
             faults: Faults::Listed(self.script.plan.clone()),

@@ -31,6 +31,8 @@ pub enum Purpose {
     Tiering,
     /// Share groups and streams groups.
     Queues,
+    /// Throughputs, and the clients that exceed them.
+    Overload,
 }
 
 /// The root of all chance in one run.

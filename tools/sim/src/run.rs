@@ -1,8 +1,9 @@
 //! One seed from beginning to end: a workload under faults, the end of all faults, what must come right
-//! then, and a last look at everything after one more crash.
+//! then, and a last look at everything after one more crash. Some seeds end with an overload.
 
 mod drill;
 mod mirror;
+mod overload;
 mod panics;
 mod queues;
 mod registry;
@@ -25,12 +26,14 @@ use crate::host::Host;
 use crate::plan::{Fault, FaultKind};
 use crate::world::{Trace, Tracer, Watch, World};
 
+pub use crate::client::overload::backfill::Backfill;
 pub use drill::{Case, Drilled, drill};
 pub use mirror::{Disaster, MirrorCase, disaster, mirror};
+pub use overload::Overload;
 pub use queues::QueueSetup;
 pub use registry::registry;
 pub use script::{Options, Script, Share};
-pub use setup::{Hardware, Joining, Pace, Setup, TransactionSetup};
+pub use setup::{Hardware, Joining, Pace, Setup, Throughput, TransactionSetup};
 pub use soak::{GAUGES, Sample, Soak, Soaked, soak};
 pub use tiering::{Switch, TierSetup};
 
@@ -163,6 +166,9 @@ fn perform(
             look(world, &script.setup, scanners)
         })?;
         world.audit_transactions();
+        within(world, "the overload", |world| {
+            overload::perform(world, script)
+        })?;
         compare_replicas(world)
     };
     match phases(world) {

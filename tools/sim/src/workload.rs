@@ -4,12 +4,15 @@
 mod access;
 mod queues;
 
+use std::cell::RefCell;
+
 use chronik_model::Mono;
 
 use crate::actor::{Actor, ActorId, BrokerId, Listener};
 use crate::client::dice::Dice;
 use crate::client::group::{FIRST_WITHOUT_MEMBERS, application};
 use crate::client::odd::{self, Oddity};
+use crate::client::overload::backfill;
 use crate::client::producer::{Kind, Producer};
 use crate::client::script::Terms;
 use crate::client::topics::Topics;
@@ -82,6 +85,7 @@ impl Workload {
         if setup.queues.is_some() {
             actors.extend(casting.of_queues());
         }
+        actors.extend(casting.of_overload());
         let mut scanners = casting.scanners();
         if has_transactions {
             scanners.push(TxnRole::Auditor.play(casting.terms(u64::MAX), setup));
@@ -270,6 +274,20 @@ impl Casting<'_> {
             role.play(terms, self.setup)
         });
         actors.collect()
+    }
+
+    /// The producers that overload the brokers while faults happen. Nothing is promised about their own records.
+    fn of_overload(&mut self) -> Vec<Box<dyn Actor>> {
+        let Some(overload) = self.setup.overload.filter(|it| it.meets_faults) else {
+            return Vec::new();
+        };
+        let load = ("backfill-under-faults", overload.backfill);
+        let producers = (0..overload.backfill.producers).map(|number| {
+            self.terms(u64::MAX).play("backfill", async move |client| {
+                backfill::produce(client, load, number, &RefCell::default()).await;
+            })
+        });
+        producers.collect()
     }
 
     /// After how long the brokers take members of the consumer protocol for dead.

@@ -376,6 +376,9 @@ impl World {
         while let Some(question) = self.stage.status_questions.pop() {
             question.answer(&mut self.hosts, &mut self.stage);
         }
+        while let Some((actor, link, bytes)) = self.stage.network.take_drained() {
+            self.tell(actor, ActorInput::Drained(link, bytes));
+        }
         true
     }
 

@@ -27,7 +27,7 @@ pub(crate) struct Calm {
 
 impl Calm {
     /// A broker has this metadata.
-    pub(super) fn published(&mut self, at: Mono, view: &Arc<ClusterView>) -> Result<(), Violation> {
+    pub(crate) fn published(&mut self, at: Mono, view: &Arc<ClusterView>) -> Result<(), Violation> {
         let is_known = |it: &Arc<ClusterView>| it.image.offset() >= view.image.offset();
         if self.newest.as_ref().is_some_and(is_known) {
             return Ok(());

@@ -28,6 +28,7 @@
 
 mod access;
 mod asides;
+mod backfill;
 mod calm;
 mod cluster;
 mod commits;
@@ -58,6 +59,7 @@ mod tests;
 mod transactions;
 
 pub(crate) use asides::COUNTERS as ASIDE_COUNTERS;
+pub(crate) use backfill::Backfilled;
 pub(crate) use calm::{Calm, Forgetful};
 pub use excuse::{Excuse, Excuses};
 pub use judge::Judge;

@@ -119,8 +119,12 @@ pub enum Rule {
     Level,
     /// What is below the high watermark is the same on all replicas in sync.
     Replicas,
-    /// One sick node slows nobody for long.
+    /// One sick node slows nobody for long, and an overload only those who cause it.
     Latency,
+    /// No request of an overload fails or times out.
+    Overwhelmed,
+    /// An overload goes at the speed of the slowest disk or link.
+    Throughput,
     /// Only a sick node is set aside.
     WronglyAside,
     /// Setting aside leaves enough replicas in sync.
@@ -149,7 +153,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 69] = [
+    pub const ALL: [Self; 71] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -207,6 +211,8 @@ impl Rule {
         Self::Level,
         Self::Replicas,
         Self::Latency,
+        Self::Overwhelmed,
+        Self::Throughput,
         Self::WronglyAside,
         Self::TooFewCopies,
         Self::Flapping,
@@ -487,7 +493,15 @@ impl Rule {
             Self::Latency => (
                 "held back",
                 "A few seconds after one node has turned sick, records wait no longer than in a healthy \
-                 cluster.",
+                 cluster. Beside an overload, other topics, groups and the controller answer promptly.",
+            ),
+            Self::Overwhelmed => (
+                "overwhelmed",
+                "While nothing is broken, no request of an overload fails or times out. Its repetition would be stored too.",
+            ),
+            Self::Throughput => (
+                "slow under load",
+                "While nothing is broken, an overload goes nearly at the speed of the slowest disk or link.",
             ),
             Self::WronglyAside => (
                 "wrongly set aside",

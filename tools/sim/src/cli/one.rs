@@ -66,6 +66,9 @@ pub(super) fn print(launch: &Launch, report: &Report, chronicle: &Chronicle) {
         launch.script.plan.faults.len(),
         report.hash
     );
+    if let Some((overload, throughput)) = setup.overload.zip(setup.pace.throughput) {
+        println!("{overload:?}\n{throughput:?}\n{:?}\n", setup.hardware);
+    }
     println!("{chronicle}");
     match &report.violation {
         None => println!("Every promise was kept."),

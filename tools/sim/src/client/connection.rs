@@ -27,7 +27,7 @@ pub(crate) struct Exchange {
     pub(super) api: ApiKey,
     pub(super) version: i16,
     pub(super) correlation_id: i32,
-    pub(super) sent_at: Mono,
+    pub(crate) sent_at: Mono,
     /// Without a reply until then, its connection is closed.
     pub(super) deadline: Mono,
     /// The frame without its length prefix, or `None` if the connection has ended first.
@@ -53,6 +53,8 @@ pub(super) struct Connection {
     /// Whether Metadata was answered here.
     pub(super) has_metadata: bool,
     pub(super) in_flight: VecDeque<Ticket>,
+    /// Bytes that were written, and that the broker has not read. It falls only where links have a throughput.
+    pub(super) unread_bytes: usize,
     buffer: BytesMut,
 }
 
@@ -85,6 +87,7 @@ impl Connections {
             opens_until: Some(now.plus_ms(OPEN_TIMEOUT_MS)),
             has_metadata: false,
             in_flight: VecDeque::new(),
+            unread_bytes: 0,
             buffer: BytesMut::new(),
         };
         self.all.insert(link, connection);
@@ -99,6 +102,7 @@ impl Connections {
         };
         assert_eq!(connection.opens_until, None, "{link:?} is not open yet");
         connection.in_flight.extend(ticket);
+        connection.unread_bytes += bytes.len();
         self.out.links.push(LinkOp::Send(link, bytes));
     }
 
@@ -126,6 +130,11 @@ impl Connections {
                     self.out.facts.push(Fact::Protocol(what));
                     self.close(|it, _| it == *link);
                 }
+            }
+            ActorInput::Drained(link, bytes) => {
+                self.all
+                    .entry(*link)
+                    .and_modify(|it| it.unread_bytes -= bytes);
             }
             ActorInput::Lost(link) => lose(
                 self.all

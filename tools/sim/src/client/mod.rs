@@ -23,6 +23,7 @@ pub(crate) mod group;
 pub(crate) mod observer;
 pub(crate) mod odd;
 mod offsets;
+pub(crate) mod overload;
 pub(crate) mod producer;
 pub(crate) mod requests;
 pub(crate) mod restore;

@@ -26,8 +26,8 @@ pub(super) struct Door {
 /// What a read of a connection gives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Read {
-    /// Bytes.
-    Some,
+    /// So many bytes.
+    Some(usize),
     /// Nothing now.
     Nothing,
     /// The client is gone.
@@ -146,7 +146,7 @@ impl Door {
         match self.inbox.pop_front() {
             Some(Piece::Bytes(bytes)) => {
                 (self.scratch, self.last_received) = (bytes.into(), now);
-                Read::Some
+                Read::Some(self.scratch.len())
             }
             Some(Piece::End) => Read::End,
             Some(Piece::Open) | None => Read::Nothing,

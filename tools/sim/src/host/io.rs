@@ -91,7 +91,7 @@ impl Node {
                 return self.arm(stage, moment, Machine::Frontend(frontend), deadline);
             }
             match door.read(moment.now.mono) {
-                Read::Some => {}
+                Read::Some(bytes) => stage.network.drain(door.wire, bytes),
                 Read::Nothing => return,
                 Read::End => return self.hang_up(stage, moment, frontend, id),
             }

@@ -145,7 +145,7 @@ impl Host {
             stage.happened(Happening::Offline(log.partition.into(), log.log_end.0));
         }
         let delays = self.delays();
-        let (mut node, wanted) = Node::new(started, &self.setup, self.hardware, delays);
+        let (mut node, wanted) = Node::new(started, &self.setup, (self.id, self.hardware), delays);
         node.marks.durable = level;
         node.remote = self.new_remote();
         if let Some(bucket) = &mut stage.bucket {

@@ -112,7 +112,7 @@ impl Node {
     pub(super) fn new(
         mut started: Started,
         setup: &Setup,
-        hardware: Hardware,
+        (broker, hardware): (BrokerId, Hardware),
         delays: Delays,
     ) -> (Self, Vec<Message>) {
         if let Some(transactions) = setup.transactions {
@@ -146,7 +146,7 @@ impl Node {
             time: None,
             journal: Journal::new(started.ring),
             pool: Pool::default(),
-            volume: setup.pace.has_volume.then(Volume::default),
+            volume: setup.pace.throughput.map(|it| Volume::new(it, broker)),
             doors: Doors::new(frontends, limits),
             delays,
             ending: Ending::No,

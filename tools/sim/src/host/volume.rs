@@ -1,23 +1,29 @@
-//! A disk with the budget of a cloud volume, and the server's pacer in front of it.
+//! A disk with a throughput, and the server's pacer in front of it.
 //!
-//! It only says how long things take. Reads and writes share the budget, and are served in the order of their arrival.
+//! It only says how long things take. Reads and writes share the throughput, and are served in the order of their arrival.
+//! All bytes here are those of a real disk: see [`Throughput::scale`].
 
 use std::collections::BTreeMap;
 
 use chronik_model::{LogId, Mono};
+use chronik_storage::journal::format::FRAME_ALIGNMENT;
 use chronik_storage::pacer::{MIN_PIECE_BYTES, Pacer};
 use chronik_storage::request::DiskOp;
 
-/// 125 MB/s.
-const BYTE_NS: u64 = 8;
+use crate::actor::BrokerId;
+use crate::run::Throughput;
+
 /// 3,000 operations per second.
 const OPERATION_NS: u64 = 333_333;
 /// The way to the volume and back.
 const DELAY_NS: u64 = 500_000;
 
 /// The queue of one volume.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Volume {
+    scale: u64,
+    bytes_per_s: u64,
+    file_ns: u64,
     free_at: Mono,
     /// A piece is the time at which it is done.
     pacer: Pacer<Mono>,
@@ -26,8 +32,27 @@ pub(super) struct Volume {
 }
 
 impl Volume {
+    pub(super) fn new(throughput: Throughput, broker: BrokerId) -> Self {
+        let factor = if throughput.faster == Some(broker) {
+            2
+        } else {
+            1
+        };
+        Self {
+            scale: throughput.scale,
+            bytes_per_s: throughput.disk_bytes_per_s * factor,
+            file_ns: throughput.file_ns,
+            free_at: Mono(0),
+            pacer: Pacer::default(),
+            left: BTreeMap::new(),
+        }
+    }
+
     /// When a commit that begins now is done.
     pub(super) fn commit(&mut self, now: Mono, bytes: u64) -> Mono {
+        // Padding stands for no more than itself.
+        let padding = bytes.min(FRAME_ALIGNMENT as u64);
+        let bytes = (bytes - padding) * self.scale + padding;
         let done = self.submit(now, bytes);
         self.pacer.committed(bytes, done.since(now));
         done
@@ -35,7 +60,13 @@ impl Volume {
 
     /// Goes on with the first operation of a log. Returns when to call again, or `None` if it is done.
     pub(super) fn advance(&mut self, now: Mono, op: &DiskOp) -> Option<Mono> {
-        let mut left = self.left.remove(&op.log_id()).unwrap_or_else(|| size(op));
+        let mut left = self.left.remove(&op.log_id()).unwrap_or_else(|| {
+            if is_file_work(op) {
+                self.free_at = Mono(self.free_at.max(now).0 + self.file_ns);
+            }
+            // Whatever moves no records costs one operation.
+            (record_bytes(op) * self.scale).max(1)
+        });
         let mut next = None;
         while left > 0 {
             let bytes = left.min(self.pacer.piece_bytes());
@@ -57,19 +88,31 @@ impl Volume {
     }
 
     fn submit(&mut self, now: Mono, bytes: u64) -> Mono {
-        let cost_ns = (bytes * BYTE_NS).max(bytes.div_ceil(MIN_PIECE_BYTES) * OPERATION_NS);
+        let transfer_ns = bytes * 1_000_000_000 / self.bytes_per_s;
+        let cost_ns = transfer_ns.max(bytes.div_ceil(MIN_PIECE_BYTES) * OPERATION_NS);
         self.free_at = Mono(self.free_at.max(now).0 + cost_ns);
         Mono(self.free_at.0 + DELAY_NS)
     }
 }
 
-/// The bytes that an operation moves, if nothing is in the page cache. Whatever moves no records costs one operation.
-fn size(op: &DiskOp) -> u64 {
+/// The bytes that an operation moves, if nothing is in the page cache.
+fn record_bytes(op: &DiskOp) -> u64 {
     if let DiskOp::Write { buffers, .. } = op {
         buffers.iter().map(|buffer| buffer.len() as u64).sum()
     } else if let DiskOp::Read { selection, .. } = op {
         (selection.end_position - selection.start.position).min(selection.max_bytes as u64)
     } else {
-        1
+        0
     }
+}
+
+/// Whether an operation creates or syncs a file.
+const fn is_file_work(op: &DiskOp) -> bool {
+    matches!(
+        op,
+        DiskOp::Write { position: 0, .. }
+            | DiskOp::Sync { .. }
+            | DiskOp::WriteIndex { .. }
+            | DiskOp::ReplaceFile { .. }
+    )
 }

@@ -4,7 +4,7 @@ mod faults;
 mod pipe;
 mod sweep;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use chronik_model::Mono;
@@ -19,6 +19,9 @@ use pipe::{Pipe, Way};
 
 /// What a machine that hears nothing waits before it sends again.
 const RETRANSMIT_NS: u64 = 200_000_000;
+
+/// On a link with a throughput, a write arrives in parts of this size.
+const PACKET_BYTES: usize = 4 << 10;
 
 /// A connection. Only a sweep frees its number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -129,6 +132,8 @@ pub struct Network {
     cuts: BTreeMap<(BrokerId, BrokerId), Mono>,
     /// Until when bytes from one broker to another take longer, and by how many ns.
     slow_links: BTreeMap<(BrokerId, BrokerId), (Mono, u64)>,
+    /// What brokers have read, and actors have not been told yet.
+    drained: VecDeque<(ActorId, Link, usize)>,
 }
 
 /// The time, and what is to happen at others.
@@ -147,6 +152,7 @@ impl Network {
             free: Vec::new(),
             cuts: BTreeMap::new(),
             slow_links: BTreeMap::new(),
+            drained: VecDeque::new(),
             clogged: vec![[Mono(0); 2]; usize::from(brokers)],
         }
     }
@@ -224,6 +230,18 @@ impl Network {
     /// A broker writes.
     pub(crate) fn send_down(&mut self, times: &mut Times<'_>, id: WireId, bytes: Bytes) {
         self.put_bytes(times, id, Way::Down, bytes);
+    }
+
+    /// A broker has read bytes from its socket, which makes room for the caller.
+    pub(crate) fn drain(&mut self, id: WireId, bytes: usize) {
+        if let Some((Caller::Actor(actor, link), _)) = self.caller(id).zip(self.pace.throughput) {
+            self.drained.push_back((actor, link, bytes));
+        }
+    }
+
+    /// The next news of [`Network::drain`].
+    pub(crate) fn take_drained(&mut self) -> Option<(ActorId, Link, usize)> {
+        self.drained.pop_front()
     }
 
     /// A broker closes, or its machine answers for it.
@@ -350,13 +368,26 @@ impl Network {
                 self.put(times, id, way, Piece::Bytes(part));
             }
         }
+        while self.byte_ns() > 0 && bytes.len() > PACKET_BYTES {
+            let packet = bytes.split_to(PACKET_BYTES);
+            self.put(times, id, way, Piece::Bytes(packet));
+        }
         if !bytes.is_empty() {
             self.put(times, id, way, Piece::Bytes(bytes));
         }
     }
 
+    /// The time that a connection needs to send one byte.
+    fn byte_ns(&self) -> u64 {
+        self.pace.throughput.map_or(0, |it| it.link_byte_ns())
+    }
+
     fn put(&mut self, times: &mut Times<'_>, id: WireId, way: Way, piece: Piece) {
         let takes = self.pace.network_ns + self.rng.below(self.pace.jitter_ns);
+        let sending_ns = match &piece {
+            Piece::Bytes(bytes) => bytes.len() as u64 * self.byte_ns(),
+            Piece::Open | Piece::End => 0,
+        };
         let Some(wire) = self.wires.get_mut(index(id)) else {
             return;
         };
@@ -367,7 +398,8 @@ impl Network {
         let slow = link.and_then(|link| self.slow_links.get(&link));
         let slow = slow.filter(|(until, _)| times.now < *until);
         let takes = takes + slow.map_or(0, |(_, delay_ns)| *delay_ns);
-        let Some(at) = wire.pipe(way).put(piece, Mono(times.now.0 + takes)) else {
+        let sent = wire.pipe(way).send(times.now, sending_ns);
+        let Some(at) = wire.pipe(way).put(piece, Mono(sent.0 + takes)) else {
             return;
         };
         let event = match way {

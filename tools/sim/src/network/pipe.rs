@@ -40,11 +40,19 @@ impl Way {
 pub(super) struct Pipe {
     pieces: VecDeque<Piece>,
     last_at: Mono,
+    /// When the last piece has left its sender.
+    sent_at: Mono,
     /// Nothing more goes in.
     ended: bool,
 }
 
 impl Pipe {
+    /// When a piece that takes so long to send has left, behind those before it.
+    pub(super) fn send(&mut self, now: Mono, sending_ns: u64) -> Mono {
+        self.sent_at = Mono(self.sent_at.max(now).0 + sending_ns);
+        self.sent_at
+    }
+
     /// Puts a piece in and says when it arrives; none where the end has been put in before.
     pub(super) fn put(&mut self, piece: Piece, at: Mono) -> Option<Mono> {
         if self.ended {

@@ -33,6 +33,8 @@ pub struct Options {
     pub tiering: Share,
     /// Which seeds have share groups and streams groups.
     pub queues: Share,
+    /// Which seeds have disks and links with a throughput, and clients that send more.
+    pub overload: Share,
 }
 
 /// Which seeds have something.
@@ -40,7 +42,7 @@ pub struct Options {
 pub enum Share {
     /// No seed.
     Never,
-    /// One seed in three; with queues, one in eight. The others run as with `never`.
+    /// One seed in three; with queues or an overload, one in eight. The others run as with `never`.
     Sometimes,
     /// Every seed.
     Always,
@@ -89,6 +91,7 @@ impl Default for Options {
             upgrade: Share::Sometimes,
             tiering: Share::Never,
             queues: Share::Sometimes,
+            overload: Share::Never,
         }
     }
 }
@@ -108,33 +111,10 @@ impl Script {
     /// The script of a seed.
     #[must_use]
     pub fn draw(seed: Seed, options: &Options) -> Self {
-        let mut setup = Setup::draw(seed, options.operations);
-        let brokers = draw_brokers(seed, &options.brokers);
-        // Their members are always busy, so few seeds have queues, and those of one broker are shorter.
-        let has_queues = (options.queues).has_one_in(8, seed.stream(Purpose::Queues, 0));
-        if brokers > 1 {
-            setup.join(seed, brokers);
-        } else if has_queues {
-            setup.duration_ns /= 3;
-        }
-        if options.transactions.has(seed.stream(Purpose::Setup, 3)) {
-            setup.transact(seed);
-        }
-        if options.access.has(seed.stream(Purpose::Access, 0)) {
-            setup.guard();
-        }
+        let mut setup = draw_setup(seed, options);
+        let brokers = setup.brokers;
         let kinds = options.kinds.iter().copied();
         let (lasting, kinds): (Vec<_>, Vec<_>) = kinds.partition(|kind| kind.is_lasting());
-        let may_sicken = brokers > 1 && !lasting.is_empty();
-        if may_sicken && options.sickness.has(seed.stream(Purpose::Sickness, 0)) {
-            setup.sicken(seed);
-        }
-        if options.tiering.has(seed.stream(Purpose::Tiering, 0)) {
-            super::tiering::draw(seed, &mut setup, !options.kinds.is_empty());
-        }
-        if has_queues {
-            super::queues::draw(seed, &mut setup);
-        }
         let mut rng = seed.stream(Purpose::Faults, 0);
         let kinds = kinds.into_iter();
         let kinds = kinds.filter(|kind| setup.survives(*kind));
@@ -187,6 +167,39 @@ impl Script {
 
 /// By this time most clusters have a controller and topics.
 const FORMATION_NS: u64 = 1_600_000_000;
+
+/// The setup of a seed, with the features that it has.
+fn draw_setup(seed: Seed, options: &Options) -> Setup {
+    let mut setup = Setup::draw(seed, options.operations);
+    let brokers = draw_brokers(seed, &options.brokers);
+    // Their members are always busy, so few seeds have queues, and those of one broker are shorter.
+    let has_queues = (options.queues).has_one_in(8, seed.stream(Purpose::Queues, 0));
+    if brokers > 1 {
+        setup.join(seed, brokers);
+    } else if has_queues {
+        setup.duration_ns /= 3;
+    }
+    if options.transactions.has(seed.stream(Purpose::Setup, 3)) {
+        setup.transact(seed);
+    }
+    if options.access.has(seed.stream(Purpose::Access, 0)) {
+        setup.guard();
+    }
+    let may_sicken = brokers > 1 && options.kinds.iter().any(|kind| kind.is_lasting());
+    if may_sicken && options.sickness.has(seed.stream(Purpose::Sickness, 0)) {
+        setup.sicken(seed);
+    }
+    if options.tiering.has(seed.stream(Purpose::Tiering, 0)) {
+        super::tiering::draw(seed, &mut setup, !options.kinds.is_empty());
+    }
+    if has_queues {
+        super::queues::draw(seed, &mut setup);
+    }
+    if (options.overload).has_one_in(8, seed.stream(Purpose::Overload, 0)) {
+        super::overload::draw(seed, &mut setup);
+    }
+    setup
+}
 
 /// The smaller of two draws: small clusters are cheaper, and every fault there hits every partition.
 fn draw_brokers(seed: Seed, range: &RangeInclusive<u16>) -> u16 {

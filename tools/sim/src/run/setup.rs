@@ -7,8 +7,8 @@ use chronik_model::{Level, Mono};
 use chronik_node::{SnapshotPolicy, Threads};
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 
-use super::{QueueSetup, TierSetup};
-use crate::actor::Listener;
+use super::{Overload, QueueSetup, TierSetup};
+use crate::actor::{BrokerId, Listener};
 use crate::plan::FaultKind;
 use crate::random::{Purpose, Seed};
 
@@ -69,6 +69,8 @@ pub struct Setup {
     pub tiering: Option<TierSetup>,
     /// `None` in a run without share groups and streams groups.
     pub queues: Option<QueueSetup>,
+    /// `None` in a run whose clients send no more than disks and links take.
+    pub overload: Option<Overload>,
     /// When the metadata is written down as a whole; `None` for what the settings say.
     pub snapshots: Option<SnapshotPolicy>,
     /// `None` if all brokers found the cluster together, and none is ever removed.
@@ -142,10 +144,32 @@ pub struct Pace {
     pub journal_ns: u64,
     /// An operation on a segment, at most.
     pub disk_ns: u64,
-    /// The disk also has the limits of a cloud volume, in bytes and operations per second.
-    pub has_volume: bool,
+    /// `None` if the time of a write does not depend on its size.
+    pub throughput: Option<Throughput>,
     /// Rate of the broker's monotonic clock against true time.
     pub skew_ppm: i64,
+}
+
+/// What disks and links do in a second.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Throughput {
+    /// One simulated byte counts as so many here, so that a run need not move gigabytes.
+    pub scale: u64,
+    /// Of each disk.
+    pub disk_bytes_per_s: u64,
+    /// The broker whose disk does twice that.
+    pub faster: Option<BrokerId>,
+    /// What it takes of a disk's time to create or sync a file.
+    pub file_ns: u64,
+    /// Of each connection, in each direction; `None` for no limit.
+    pub link_bytes_per_s: Option<u64>,
+}
+
+impl Throughput {
+    /// The time that a connection needs for one simulated byte.
+    pub(crate) fn link_byte_ns(self) -> u64 {
+        (self.link_bytes_per_s).map_or(0, |it| self.scale * 1_000_000_000 / it)
+    }
 }
 
 impl Setup {
@@ -178,6 +202,7 @@ impl Setup {
             raise_at: None,
             tiering: None,
             queues: None,
+            overload: None,
             snapshots: None,
             joining: None,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
@@ -305,10 +330,12 @@ impl Setup {
     pub(super) const fn survives(&self, kind: FaultKind) -> bool {
         if self.brokers == 1 {
             // A transaction is not atomic if the only disk loses a part of it. A damaged batch stops uploads and share
-            // groups, and the catalog of a cluster that is gone stops uploads.
+            // groups, and the catalog of a cluster that is gone stops uploads. An overload needs a group coordinator.
             let loses_records = matches!(kind, FaultKind::Wipe | FaultKind::Rot);
-            let needs_all =
-                self.transactions.is_some() || self.tiering.is_some() || self.queues.is_some();
+            let needs_all = self.transactions.is_some()
+                || self.tiering.is_some()
+                || self.queues.is_some()
+                || self.overload.is_some();
             return !(kind.needs_cluster() || (loses_records && needs_all));
         }
         !(self.recovers_alone && matches!(kind, FaultKind::Rollback | FaultKind::Rot))
@@ -326,7 +353,7 @@ impl Pace {
             cut_percent: pick(rng, &[0, 3, 30]),
             journal_ns: pick(rng, &[100_000, 1_000_000, 10_000_000]),
             disk_ns: pick(rng, &[100_000, 1_000_000, 20_000_000]),
-            has_volume: false,
+            throughput: None,
             skew_ppm: pick(rng, &[-400, 0, 0, 30, 400]),
         }
     }

@@ -63,6 +63,7 @@ fn story(report: &Report) -> String {
 fn script(seed: u64, options: &Options) -> Script {
     let options = Options {
         queues: Share::Never,
+        overload: Share::Never,
         ..options.clone()
     };
     let mut script = Script::draw(Seed(seed), &options);

@@ -112,7 +112,7 @@ impl Membership {
     }
 
     /// A static member of a classic group comes back, and tells nobody.
-    pub(super) async fn leave(self, client: &mut Client) {
+    pub(crate) async fn leave(self, client: &mut Client) {
         let is_static = self.member.instance.is_some();
         if self.protocol == Protocol::Consumer {
             let epoch = if is_static { -2 } else { -1 };

@@ -87,6 +87,12 @@ impl Client {
         self.process.connections.borrow().all.contains_key(&link)
     }
 
+    /// What the broker has not read of a connection, if that is open.
+    pub(crate) fn unread_bytes(&self, link: Link) -> Option<usize> {
+        let all = &self.process.connections.borrow().all;
+        all.get(&link).map(|it| it.unread_bytes)
+    }
+
     /// Closes all connections and forgets the coordinators, as a process that ends.
     pub(crate) fn hang_up(&self) {
         self.process.connections.borrow_mut().close(|_, _| true);

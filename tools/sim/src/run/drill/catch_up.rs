@@ -9,8 +9,8 @@ use crate::client::dice::MS;
 use crate::client::steady::SteadyTopic;
 use crate::plan::{Fault, FaultKind, Plan};
 use crate::random::Seed;
-use crate::run::Setup;
 use crate::run::steady::{self, SECOND, Stand, percentile};
+use crate::run::{Setup, Throughput};
 use crate::world::World;
 
 /// Of each of the two topics, so that each node leads one.
@@ -29,7 +29,14 @@ pub(super) fn setup(seed: Seed) -> Setup {
     // Partitions of different shards never share a fetch session.
     setup.hardware = Some(crate::run::Hardware::roomy(1, 2));
     (setup.journal_file_bytes, setup.write_back_bytes) = (8 << 20, 256 << 10);
-    (setup.pace.has_volume, setup.pace.journal_ns) = (true, MS);
+    setup.pace.journal_ns = MS;
+    setup.pace.throughput = Some(Throughput {
+        scale: 1,
+        disk_bytes_per_s: 125_000_000,
+        faster: None,
+        file_ns: 0,
+        link_bytes_per_s: None,
+    });
     // Below level 3, replicas in sync fetch too.
     if seed.0.is_multiple_of(2) {
         setup.begin_at(Level::TWO);

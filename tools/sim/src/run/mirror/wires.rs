@@ -166,7 +166,7 @@ impl Wires {
                 let why = "the connection has ended".to_owned();
                 Some((machine, Input::Lost(line, why)))
             }
-            ActorInput::Tick | ActorInput::WindDown => None,
+            ActorInput::Tick | ActorInput::Drained(..) | ActorInput::WindDown => None,
         }
     }
 

@@ -113,7 +113,7 @@ impl Options {
                 cut_percent: 0,
                 journal_ns: MESSAGE_NS * if slow == 8 { 100 } else { 40 },
                 disk_ns: MESSAGE_NS * if slow == 9 { 40 } else { 8 },
-                has_volume: false,
+                throughput: None,
                 skew_ppm: 0,
             },
             ..Setup::draw(Seed(seed), 0)

@@ -72,7 +72,7 @@ impl Cluster {
                 cut_percent: 0,
                 journal_ns: 200_000_000,
                 disk_ns: 100_000_000,
-                has_volume: false,
+                throughput: None,
                 skew_ppm: 0,
             },
             ..Setup::draw(Seed(seed), 0)

@@ -77,7 +77,7 @@ impl Sockets {
                 ActorInput::Opened(link) => (link, State::Open, Bytes::new()),
                 ActorInput::Received(link, bytes) => (link, State::Open, bytes),
                 ActorInput::Lost(link) => (link, State::Lost, Bytes::new()),
-                ActorInput::Tick | ActorInput::WindDown => continue,
+                ActorInput::Tick | ActorInput::Drained(..) | ActorInput::WindDown => continue,
             };
             if let Some(socket) = self.all.get_mut(&link) {
                 socket.state = state;
