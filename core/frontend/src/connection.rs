@@ -12,6 +12,7 @@ use super::fetch::{FetchSlot, FollowerSession};
 use super::intake::Admission;
 use super::leader_hints::LeaderHints;
 use super::logins::Gate;
+use super::produce::Inflow;
 use super::quotas::Meter;
 use super::slots::Slot;
 use super::telemetry::Reporter;
@@ -56,6 +57,9 @@ pub(crate) struct Connection {
     /// Set once the client has named its software, or has asked about its metrics.
     pub(super) reporter: Option<Box<Reporter>>,
     pub(super) admission: Admission,
+    /// Its last large request was slow to come.
+    pub(super) sends_slowly: bool,
+    pub(super) inflow: Inflow,
     /// Its last Fetch had too many partitions to wait in memory, so the next request is not read for a while.
     pub(super) is_resting: bool,
     slots: VecDeque<Slot>,
@@ -89,6 +93,8 @@ impl Connection {
             meter: None,
             reporter: None,
             admission: Admission::Free,
+            sends_slowly: false,
+            inflow: Inflow::default(),
             is_resting: false,
             slots: VecDeque::new(),
             ready_bytes: 0,
@@ -222,6 +228,7 @@ impl Connection {
         !(self.barrier && (self.forwards || self.awaits_schemas))
             && self.slots.len() + self.backlog.len() < limit + self.overtaken.min(MAX_OVERTAKEN)
             && !self.is_resting
+            && !self.inflow.is_paused()
             && self.ready_bytes < MAX_READY_BYTES
             && !self.meter.as_ref().is_some_and(|meter| meter.is_paused())
     }

@@ -1,15 +1,21 @@
 //! Where a frontend asks the memory budget: before a request is read, and before a Fetch reads from disk.
 //!
+//! A large Produce request first waits for its turn in the node's window, and then for its memory. That is promised to
+//! bytes which are still on their way, so a request that has arrived passes the line, and slow senders have their own.
+//!
 //! Whoever has to wait keeps a place in line here. While somebody waits, the connections of all frontends that hold memory
 //! and do not move are closed, the largest first.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_memory::{Kind, Lease, Line, Place};
+use chronik_memory::{Kind, Lease, Line, Memory, Place, Waiter};
 use chronik_messages::{ConnectionId, Ticket};
 use chronik_model::{Mono, Now, mutant};
+use chronik_protocol::ApiKey;
+use chronik_protocol::frame::FrameReader;
 
 use crate::connection::Connection;
 use crate::{Frontend, FrontendOutput, Slot};
@@ -18,6 +24,10 @@ use crate::{Frontend, FrontendOutput, Slot};
 pub const SMALL_REQUEST_BYTES: usize = 8 << 10;
 /// So are those of a follower up to this size: 25,000 partitions. Producers wait for its positions.
 const FOLLOWER_REQUEST_BYTES: usize = 1 << 20;
+/// A request is slow if it takes longer to come once it has its memory. It then gives its turn to the next.
+const SLOW_AFTER: Duration = Duration::from_millis(100);
+/// The lines of requests.
+const LINES: [Line; 3] = [Line::Turns, Line::Requests, Line::SlowRequests];
 /// A connection that did not move for this long is closed when others wait for what it holds.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
 /// How often such connections are looked for while somebody waits.
@@ -34,8 +44,12 @@ const PRODUCE_AND_FETCH: [[u8; 2]; 2] = [[0, 0], [0, 1]];
 pub(crate) struct Intake {
     /// Connections that are [`Admission::Starved`].
     starved: Vec<ConnectionId>,
-    /// Connections that are [`Admission::InLine`].
-    requests: VecDeque<ConnectionId>,
+    /// Connections that are [`Admission::InLine`], for each of [`LINES`].
+    requests: [VecDeque<ConnectionId>; LINES.len()],
+    /// Connections whose windows are full.
+    paused: Vec<ConnectionId>,
+    /// The turns of requests that are being read, each with its end.
+    turns: VecDeque<(Mono, ConnectionId, Lease)>,
     /// Fetches and ShareFetches in [`Line::Reads`].
     reads: VecDeque<Ticket>,
     /// Connections that are not read before the next check. See [`Connection::is_resting`].
@@ -53,8 +67,10 @@ pub(crate) enum Admission {
     Free,
     /// The request is not begun while memory is short.
     Starved,
-    /// It is large, and its rest is not read before it has memory.
-    InLine(Place),
+    /// It is large, and its rest is not read before it has its turn, or its memory.
+    InLine(Line, Place),
+    /// It has its turn, and asks for memory next.
+    HasTurn,
     /// It has had its memory since this time.
     Leased(Lease, Mono),
 }
@@ -75,8 +91,15 @@ pub struct SocketState {
 }
 
 impl Intake {
-    pub(crate) const fn deadline(&self) -> Option<Mono> {
-        self.check_at
+    pub(crate) fn deadline(&self) -> Option<Mono> {
+        let turn_ends = self.turns.front().map(|(end, ..)| *end);
+        self.check_at.into_iter().chain(turn_ends).min()
+    }
+
+    /// The window of a connection is full.
+    pub(crate) fn pause(&mut self, now: Mono, id: ConnectionId) {
+        self.paused.push(id);
+        self.check_soon(now);
     }
 
     /// A Fetch or a ShareFetch has got a place in [`Line::Reads`].
@@ -104,46 +127,120 @@ impl Intake {
     }
 
     fn has_waiters(&self) -> bool {
-        !self.starved.is_empty() || !self.requests.is_empty() || !self.reads.is_empty()
+        let is_in_line = self.requests.iter().any(|line| !line.is_empty());
+        is_in_line || !self.starved.is_empty() || !self.reads.is_empty() || !self.paused.is_empty()
+    }
+
+    /// Takes what a line grants, or a place in it.
+    fn ask(
+        &mut self,
+        now: Mono,
+        (memory, waiter): (&Arc<Memory>, Waiter),
+        (id, line): (ConnectionId, Line),
+        request_bytes: usize,
+    ) -> Admission {
+        match memory.ask(line, waiter, request_bytes) {
+            Ok(room) => self.granted(now, id, line, room.lease),
+            Err(place) => {
+                self.waiting_in(line).push_back(id);
+                Admission::InLine(line, place)
+            }
+        }
+    }
+
+    fn granted(&mut self, now: Mono, id: ConnectionId, line: Line, lease: Lease) -> Admission {
+        if line != Line::Turns {
+            return Admission::Leased(lease, now);
+        }
+        self.turns.push_back((now + SLOW_AFTER, id, lease));
+        Admission::HasTurn
+    }
+
+    fn waiting_in(&mut self, line: Line) -> &mut VecDeque<ConnectionId> {
+        let index = LINES.iter().position(|it| *it == line);
+        &mut self.requests[index.expect("requests stand in no other line")]
+    }
+
+    fn end_turn(&mut self, id: ConnectionId) -> Option<Lease> {
+        let index = self.turns.iter().position(|(_, of, _)| *of == id)?;
+        self.turns.remove(index).map(|(.., lease)| lease)
     }
 }
 
 impl Frontend {
     /// Whether there is memory to read more of a connection. A `false` is followed by a [`FrontendOutput::Resume`].
-    /// `request_bytes` is the size of the request of which a part has come, or 0 if none has.
+    /// `reader` has the part of a request that has come. `has_arrived` tells whether the socket has so many further bytes.
     #[inline]
-    pub fn has_memory_for(&mut self, now: Now, id: ConnectionId, request_bytes: usize) -> bool {
+    pub fn has_memory_for(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        reader: &FrameReader,
+        has_arrived: impl FnOnce(usize) -> bool,
+    ) -> bool {
         let (memory, waiter) = (&self.env.config.memory, self.env.waiter());
         let Some(connection) = self.connections.get(id) else {
             return false;
         };
-        let is_follower = connection.follower.is_some();
+        let (is_follower, request_bytes) = (connection.follower.is_some(), reader.frame_bytes());
         let is_small = request_bytes <= SMALL_REQUEST_BYTES
             || (is_follower && request_bytes <= FOLLOWER_REQUEST_BYTES);
-        connection.admission = match connection.admission {
-            Admission::Leased(..) => return true,
-            Admission::Starved | Admission::InLine(_) => return false,
+        match connection.admission {
+            Admission::Leased(..) => true,
+            Admission::Starved => false,
             Admission::Free if request_bytes == 0 => {
                 if is_follower || memory.has_room_for_appends(waiter) {
                     return true;
                 }
+                connection.admission = Admission::Starved;
                 self.intake.starved.push(id);
-                Admission::Starved
+                self.intake.check_soon(now.mono);
+                false
             }
             Admission::Free if is_small => {
-                Admission::Leased(memory.take(Kind::Requests, request_bytes), now.mono)
+                let lease = memory.take(Kind::Requests, request_bytes);
+                connection.admission = Admission::Leased(lease, now.mono);
+                true
             }
-            Admission::Free => match memory.ask(Line::Requests, waiter, request_bytes) {
-                Ok(room) => Admission::Leased(room.lease, now.mono),
-                Err(place) => {
-                    self.intake.requests.push_back(id);
-                    Admission::InLine(place)
-                }
-            },
-        };
-        let is_admitted = matches!(connection.admission, Admission::Leased(..));
+            Admission::Free | Admission::InLine(..) | Admission::HasTurn => {
+                self.admit_large(now.mono, id, reader, has_arrived)
+            }
+        }
+    }
+
+    /// Takes a large request as far as it can get: to its turn, and to its memory.
+    fn admit_large(
+        &mut self,
+        now: Mono,
+        id: ConnectionId,
+        reader: &FrameReader,
+        has_arrived: impl FnOnce(usize) -> bool,
+    ) -> bool {
+        let (memory, intake) = (&self.env.config.memory, &mut self.intake);
+        let (asker, bytes) = ((memory, self.env.waiter()), reader.frame_bytes());
+        let connection = self.connections.of_request(id);
+        let admission = &mut connection.admission;
+        let is_produce = (reader.api_key()).is_none_or(|key| key == ApiKey::Produce as i16);
+        if matches!(admission, Admission::Free) && is_produce && memory.needs_turn(bytes) {
+            *admission = intake.ask(now, asker, (id, Line::Turns), bytes);
+        }
+        if matches!(admission, Admission::Free | Admission::HasTurn) {
+            let line = match connection.sends_slowly {
+                true => Line::SlowRequests,
+                false => Line::Requests,
+            };
+            *admission = intake.ask(now, asker, (id, line), bytes);
+        }
+        if let Admission::InLine(line @ (Line::Requests | Line::SlowRequests), _) = *admission
+            && has_arrived(reader.wanted())
+            && let Some(lease) = memory.take_for_arrived(bytes)
+        {
+            intake.waiting_in(line).retain(|other| *other != id);
+            *admission = Admission::Leased(lease, now);
+        }
+        let is_admitted = matches!(admission, Admission::Leased(..));
         if !is_admitted {
-            self.intake.check_soon(now.mono);
+            intake.check_soon(now);
         }
         is_admitted
     }
@@ -172,16 +269,24 @@ impl Frontend {
     }
 
     /// A whole request as memory that others may keep. Unless it came in parts, it is a slice of the host's buffer, all of
-    /// which it would hold on to.
+    /// which it would hold on to. With it comes its turn, which lasts until its batches count as in flight.
     #[inline]
-    pub(crate) fn take_in(&mut self, id: ConnectionId, frame: Bytes) -> Bytes {
+    pub(crate) fn take_in(
+        &mut self,
+        now: Mono,
+        id: ConnectionId,
+        frame: Bytes,
+    ) -> (Bytes, Option<Lease>) {
         let Some(connection) = self.connections.get(id) else {
-            return frame;
+            return (frame, None);
         };
-        let lease = connection.admission.take_lease();
-        let is_own = lease.is_some();
-        match lease.filter(|lease| lease.bytes() > SMALL_REQUEST_BYTES as u64) {
-            Some(lease) => lease.keep(frame),
+        let leased = connection.admission.take_lease();
+        let is_own = leased.is_some();
+        let frame = match leased.filter(|(lease, _)| lease.bytes() > SMALL_REQUEST_BYTES as u64) {
+            Some((lease, since)) => {
+                connection.sends_slowly = now.since(since) > SLOW_AFTER;
+                return (lease.keep(frame), self.intake.end_turn(id));
+            }
             None if connection.barrier => {
                 let lease = self.env.config.memory.take(Kind::Requests, frame.len());
                 lease.keep(Bytes::copy_from_slice(&frame))
@@ -193,7 +298,8 @@ impl Frontend {
                 }
                 Some(_) | None => frame,
             },
-        }
+        };
+        (frame, None)
     }
 
     /// Lets those go on who have memory now. A line grants in order, so the first one without any ends the search.
@@ -207,17 +313,12 @@ impl Frontend {
                 }
             }
         }
-        while let Some(&id) = self.intake.requests.front() {
-            if let Some(connection) = self.connections.get(id) {
-                let Admission::InLine(place) = &connection.admission else {
-                    panic!("{id:?} has left the line");
-                };
-                let Some(room) = place.take() else { break };
-                connection.admission = Admission::Leased(room.lease, now.mono);
-                out.push(FrontendOutput::Resume(id));
-            }
-            self.intake.requests.pop_front();
+        for line in LINES {
+            self.pick_up(now.mono, line, out);
         }
+        let mut paused = std::mem::take(&mut self.intake.paused);
+        paused.retain(|id| self.stays_paused(now.mono, *id));
+        self.intake.paused = paused;
         while let Some(ticket) = self.intake.reads.pop_front() {
             let waits = match self.connections.slot(ticket) {
                 Some(Slot::Fetch(_)) => !self.read_if_granted(ticket, out),
@@ -230,20 +331,37 @@ impl Frontend {
         }
     }
 
-    /// Has stalled connections closed while somebody waits here, and ends rests.
+    /// Gives the first connections of a line what it has granted them.
+    fn pick_up(&mut self, now: Mono, line: Line, out: &mut Vec<FrontendOutput>) {
+        while let Some(&id) = self.intake.waiting_in(line).front() {
+            if let Some(connection) = self.connections.get(id) {
+                let Admission::InLine(_, place) = &connection.admission else {
+                    panic!("{id:?} has left the line");
+                };
+                let Some(room) = place.take() else { return };
+                connection.admission = self.intake.granted(now, id, line, room.lease);
+                out.push(FrontendOutput::Resume(id));
+            }
+            self.intake.waiting_in(line).pop_front();
+        }
+    }
+
+    /// Has stalled connections closed while somebody waits here, and ends rests and turns.
     pub(crate) fn check_intake(&mut self, now: Now, out: &mut Vec<FrontendOutput>) {
+        self.intake.turns.retain(|(end, ..)| now.mono < *end);
         if self.intake.check_at.take_if(|at| *at <= now.mono).is_none() {
             return;
         }
         for id in std::mem::take(&mut self.intake.resting) {
             self.connections.end_rest(id);
         }
+        self.env.config.memory.review_window(now.mono);
         // Nobody wakes a frontend whose waiters have all been closed.
         self.look_at_memory(now, out);
         (self.intake.unlisted).take_if(|ticket| !self.intake.reads.contains(ticket));
         if self.intake.has_waiters() {
             self.intake.check_soon(now.mono);
-            if !mutant!(StalledKeepMemory) {
+            if self.env.config.memory.is_wanted() && !mutant!(StalledKeepMemory) {
                 self.env.config.memory.reclaim();
             }
         }
@@ -252,14 +370,14 @@ impl Frontend {
 
 impl Admission {
     #[inline]
-    fn take_lease(&mut self) -> Option<Lease> {
+    fn take_lease(&mut self) -> Option<(Lease, Mono)> {
         if !matches!(self, Self::Leased(..)) {
             return None;
         }
-        let Self::Leased(lease, _) = std::mem::take(self) else {
+        let Self::Leased(lease, since) = std::mem::take(self) else {
             unreachable!("it was just looked at");
         };
-        Some(lease)
+        Some((lease, since))
     }
 }
 

@@ -183,7 +183,7 @@ impl Frontend {
         match input {
             FrontendInput::Connected(id, client) => self.connected(now, id, client),
             FrontendInput::Frame(id, frame) => {
-                let frame = self.take_in(id, frame);
+                let (frame, _turn) = self.take_in(now.mono, id, frame);
                 self.frame(now, id, frame, out);
             }
             FrontendInput::Closed(id) => self.closed(now, id, out),

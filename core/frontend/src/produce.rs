@@ -20,6 +20,7 @@ mod check;
 mod claim;
 mod familiar;
 mod framings;
+mod inflow;
 mod responses;
 mod schemas;
 mod setbacks;
@@ -44,6 +45,7 @@ use crate::api::support::find_topic;
 use crate::api::{HandlerError, Request};
 use check::TopicChecks;
 pub(crate) use familiar::Familiar;
+pub(crate) use inflow::Inflow;
 pub(crate) use responses::Responses;
 pub(crate) use schemas::Schemas;
 pub(crate) use slot::ProduceSlot;
@@ -149,6 +151,7 @@ impl Frontend {
         slot: ProduceSlot,
         out: &mut Vec<FrontendOutput>,
     ) -> Result<(), CloseReason> {
+        self.count_in_flight(ticket.connection, &slot, out);
         if !slot.arrival.is_answered() {
             self.observations.push(slot.arrival.done(now));
             self.count_refused(slot.refused(), out);

@@ -38,10 +38,12 @@ pub enum Kind {
     Handshakes,
     /// Requests and answers of the REST port.
     HttpBodies,
+    /// No memory: the room in the node's window that is kept for requests whose turn has come.
+    Turns,
 }
 
 impl Kind {
-    /// Every kind.
+    /// Every kind that is memory.
     pub const ALL: [Self; 14] = [
         Self::Requests,
         Self::LargeRequests,
@@ -77,6 +79,7 @@ impl Kind {
             Self::Searches => "searches",
             Self::Handshakes => "handshakes",
             Self::HttpBodies => "http_bodies",
+            Self::Turns => "turns",
         }
     }
 }

@@ -19,6 +19,8 @@
 //! Large requests and reads from disk wait for their share in a [`Line`]. The first request gets in alone however large it
 //! is. Until it is handled, up to twice its size comes on top of the budget: the request, and the copy of its batches.
 //!
+//! The share of producers bounds their queue in bytes. [`Flow`] bounds it in time.
+//!
 //! **Invariants:**
 //! - Nothing waits in a line while it holds memory of that line. So what is held comes back, or belongs to a connection that
 //!   does not move, which is then closed.
@@ -29,6 +31,7 @@
 //! with one thread replays it like any machine.
 
 mod cache;
+mod flow;
 mod lease;
 mod line;
 mod shard;
@@ -36,7 +39,11 @@ mod shard;
 use std::sync::atomic::{AtomicU64, Ordering, fence};
 use std::sync::{Arc, OnceLock};
 
+use chronik_model::mutant;
+
 pub use cache::Cache;
+use flow::NodeFlow;
+pub use flow::{COUNTED_BYTES, Flow, InFlight};
 pub use lease::{Kind, Lease};
 use line::Lines;
 pub use line::{Line, Place, Room};
@@ -94,12 +101,14 @@ pub trait Host: std::fmt::Debug + Send + Sync {
 #[derive(Debug)]
 pub struct Memory {
     limit: AtomicU64,
-    held: [AtomicU64; Kind::ALL.len()],
+    /// By [`Kind`].
+    held: [AtomicU64; Kind::Turns as usize + 1],
     shards: Vec<ShardGauge>,
     tail_size: TailSize,
     /// By [`Cache`]: the bytes that have ever entered it.
     entered: [AtomicU64; Cache::ALL.len()],
     lines: Lines,
+    flow: NodeFlow,
     /// The bits of the waiters that take in no records until there is room.
     starving: AtomicU64,
     /// How often those were woken.
@@ -118,6 +127,7 @@ impl Memory {
             tail_size: TailSize::default(),
             entered: Default::default(),
             lines: Lines::default(),
+            flow: NodeFlow::default(),
             starving: AtomicU64::new(0),
             feedings: AtomicU64::new(0),
             host: OnceLock::new(),
@@ -266,6 +276,15 @@ impl Memory {
         self.producing().saturating_sub(large) >= self.produce_share()
     }
 
+    /// Memory for a large request whose bytes are all in its socket. It is handled at once, so like a small one it need not
+    /// wait for those that are still on their way in.
+    #[must_use]
+    pub fn take_for_arrived(self: &Arc<Self>, request_bytes: usize) -> Option<Lease> {
+        let others = (self.producing()).saturating_sub(self.held(Kind::LargeRequests));
+        let fits = others + request_bytes as u64 <= self.produce_share() / 4 * 3;
+        (fits && !mutant!(SlowSendersTakeAll)).then(|| self.take(Kind::Requests, request_bytes))
+    }
+
     /// Whether more records may be taken in, from producers or from leaders. If not, the waiter is woken when they may.
     #[inline]
     pub fn has_room_for_appends(&self, waiter: Waiter) -> bool {
@@ -308,11 +327,20 @@ impl Memory {
         to_usize(reply_size(free / 2, share))
     }
 
+    /// Whether a large request waits before it is read.
+    #[must_use]
+    #[inline]
+    pub fn holds_requests_back(&self) -> bool {
+        let lines = [Line::Turns, Line::Requests, Line::SlowRequests];
+        lines.into_iter().any(|line| self.is_waited_in(line))
+    }
+
     /// Whether somebody waits for memory that connections may hold.
     #[must_use]
     pub fn is_wanted(&self) -> bool {
         let is_starving = self.starving.load(Ordering::Relaxed) != 0 && self.is_short();
-        is_starving || self.is_waited_in(Line::Requests) || self.is_waited_in(Line::Reads)
+        let lines = [Line::Requests, Line::SlowRequests, Line::Reads];
+        is_starving || lines.into_iter().any(|line| self.is_waited_in(line))
     }
 
     /// For each way to wait for memory: a number that changes whenever a waiter gets some, or `None` if nobody waits.

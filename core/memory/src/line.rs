@@ -7,13 +7,19 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, MutexGuard, PoisonError};
 
+use chronik_model::mutant;
+
 use super::{BATCH_BYTES, Kind, Lease, Memory, Waiter, to_usize};
 
 /// What is waited for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Line {
+    /// Room in the node's [window](crate::Flow) for a large Produce request, before it asks for memory.
+    Turns,
     /// Memory for a large request, before it is read from its socket.
     Requests,
+    /// The same for a connection whose last one was slow to come. These leave a quarter of the share to the others.
+    SlowRequests,
     /// Memory for the records of a consumer's Fetch, before they are read from disk.
     Reads,
     /// The table of compaction, which one shard has at a time.
@@ -21,11 +27,18 @@ pub enum Line {
 }
 
 impl Line {
-    const ALL: [Self; 3] = [Self::Requests, Self::Reads, Self::Compaction];
+    const ALL: [Self; 5] = [
+        Self::Turns,
+        Self::Requests,
+        Self::SlowRequests,
+        Self::Reads,
+        Self::Compaction,
+    ];
 
     const fn kind(self) -> Kind {
         match self {
-            Self::Requests => Kind::LargeRequests,
+            Self::Turns => Kind::Turns,
+            Self::Requests | Self::SlowRequests => Kind::LargeRequests,
             Self::Reads => Kind::ReservedForReads,
             Self::Compaction => Kind::Compaction,
         }
@@ -55,9 +68,9 @@ pub struct Place {
 
 #[expect(
     clippy::disallowed_types,
-    reason = "all machines stand in the same lines; nothing is called under this lock"
+    reason = "all machines share the lines and the window; no machine is called under these locks"
 )]
-type Lock<T> = std::sync::Mutex<T>;
+pub(super) type Lock<T> = std::sync::Mutex<T>;
 
 /// All lines of a node.
 #[derive(Debug, Default)]
@@ -183,13 +196,19 @@ impl Memory {
     /// Accounts for what the first of a line gets, if it is its turn. The lines are locked.
     fn grant(&self, line: Line, wanted_bytes: u64) -> Option<Grant> {
         let (leased_bytes, usable_bytes) = match line {
+            Line::Turns if self.has_room_in_window() => (wanted_bytes, wanted_bytes),
+            Line::SlowRequests if self.slow_request_fits(wanted_bytes) => {
+                (wanted_bytes, wanted_bytes)
+            }
             Line::Requests if self.request_fits(wanted_bytes) => (wanted_bytes, wanted_bytes),
             Line::Reads if self.replying() + self.held(line.kind()) < self.reply_share() => {
                 let usable = wanted_bytes.min(self.reply_bytes());
                 (usable.max(BATCH_BYTES.min(self.reply_share() / 3)), usable)
             }
             Line::Compaction if self.held(line.kind()) == 0 => (wanted_bytes.max(1), wanted_bytes),
-            Line::Requests | Line::Reads | Line::Compaction => return None,
+            Line::Turns | Line::Requests | Line::SlowRequests | Line::Reads | Line::Compaction => {
+                return None;
+            }
         };
         self.add(line.kind(), leased_bytes);
         Some(Grant {
@@ -204,6 +223,17 @@ impl Memory {
         let (share, producing) = (self.produce_share(), self.producing());
         let is_alone = self.held(Kind::LargeRequests) == 0 && producing <= share / 4 * 3;
         producing + bytes <= share || is_alone
+    }
+
+    fn slow_request_fits(&self, bytes: u64) -> bool {
+        let held = self.held(Kind::LargeRequests);
+        let leaves_room = held == 0 || held + bytes <= self.produce_share() / 4 * 3;
+        (leaves_room || mutant!(SlowSendersTakeAll)) && self.request_fits(bytes)
+    }
+
+    fn has_room_in_window(&self) -> bool {
+        let (in_flight_bytes, window_bytes) = self.window();
+        in_flight_bytes < window_bytes
     }
 
     fn room(self: &Arc<Self>, line: Line, grant: Grant) -> Room {

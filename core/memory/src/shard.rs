@@ -13,6 +13,8 @@ use super::{Cache, Kind, Line, Memory, Waiter, to_usize};
 const IDLE_TAIL_BYTES: u64 = 8 << 20;
 /// Beyond that it keeps the batches of about this time. Older ones are as well read from the page cache.
 const TAIL_PERIOD: Duration = Duration::from_millis(500);
+/// But it keeps no more than this, which is more than the node's window. So followers in sync find their batches there.
+const MAX_TAIL_BYTES: u64 = 24 << 20;
 
 /// One shard's access to the budget of its node.
 #[derive(Debug, Clone)]
@@ -193,6 +195,6 @@ impl Memory {
         let replying = self.replying().min(self.reply_share());
         let others = self.requests() + appended + replying + services;
         let free = (self.data() / 8 * 7).saturating_sub(others);
-        free.min(self.tail_share())
+        free.min(self.tail_share()).min(MAX_TAIL_BYTES)
     }
 }

@@ -87,6 +87,20 @@ fn a_request_larger_than_its_share_gets_in_alone_and_keeps_small_ones_in_motion(
 }
 
 #[test]
+fn slow_senders_leave_a_quarter_and_a_request_that_has_arrived_passes_all() {
+    let node = Node::new(LIMIT);
+    let fill = |line| {
+        Vec::from_iter(std::iter::from_fn(|| {
+            node.memory.ask(line, FIRST, MIB).ok()
+        }))
+    };
+    let rooms = [Line::SlowRequests, Line::Requests].map(fill);
+    assert_eq!(rooms.each_ref().map(Vec::len), [33, 11]);
+    let arrived = Vec::from_iter(std::iter::from_fn(|| node.memory.take_for_arrived(MIB)));
+    assert_eq!(arrived.len(), 33);
+}
+
+#[test]
 fn a_request_that_needs_everything_waits_until_the_last_one_is_written() {
     let node = Node::new(LIMIT);
     node.has_unwritten(90);

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse, TxnRequest, TxnResponse};
+use chronik_memory::InFlight;
 use chronik_model::batch::BatchHeader;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, Principal, TopicPartition};
 use chronik_protocol::own::{mirror, registry};
@@ -235,6 +236,8 @@ impl ReplyPieces {
 pub enum ShardRequest {
     /// Append one checked batch.
     Produce(ProducePart),
+    /// Keep these bytes in flight until all replicas in sync have what the partition has now.
+    InFlight(TopicPartition, InFlight),
     /// Read several partitions, and watch them if there is not enough.
     Fetch(FetchParts),
     /// A fetch no longer waits.
@@ -280,7 +283,10 @@ impl ShardRequest {
     #[must_use]
     #[inline]
     pub const fn is_of_produce(&self) -> bool {
-        matches!(self, Self::Produce(_) | Self::Count(_) | Self::Setbacks(_))
+        matches!(
+            self,
+            Self::Produce(_) | Self::InFlight(..) | Self::Count(_) | Self::Setbacks(_)
+        )
     }
 
     /// Whether an event loop keeps it until the end of its turn, and locks the shard once for all such requests.

@@ -186,6 +186,15 @@ impl FrameReader {
         }
     }
 
+    /// The API key of the request in progress, once it has come.
+    #[must_use]
+    pub fn api_key(&self) -> Option<i16> {
+        match &self.state {
+            State::Prefix { .. } => None,
+            State::Body { buffer, .. } => buffer.first_chunk().copied().map(i16::from_be_bytes),
+        }
+    }
+
     /// The buffer of the frame in progress, for reading a large frame from the socket without the
     /// detour through the shared scratch. It has room for all that is [wanted](Self::wanted), so
     /// that there has to be memory for the whole frame; fill only that, then call [`Self::next`]

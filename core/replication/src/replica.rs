@@ -114,6 +114,14 @@ impl Replica {
         in_sync.filter_map(|it| Some((it.member.node_id, it.position?)))
     }
 
+    /// How far all replicas in sync have the log, if the leader has it up to `own_end`.
+    #[must_use]
+    pub fn end_on_all_in_sync(&self, own_end: Offset) -> Offset {
+        let in_sync = self.followers.iter().filter(|it| it.member.is_in_sync);
+        let ends = in_sync.map(|it| it.position.map_or(self.high_watermark, |it| it.end));
+        ends.fold(own_end, Offset::min)
+    }
+
     /// Whether the high watermark waits for the node.
     #[must_use]
     pub fn awaits(&self, node_id: NodeId) -> bool {

@@ -387,6 +387,9 @@ impl Shard {
         match request {
             ShardRequest::Produce(part) if part.claim.is_some() => self.admit_batch(now, part, out),
             ShardRequest::Produce(part) => self.replicas.produce(now, &part, out),
+            ShardRequest::InFlight(partition, bytes) => {
+                self.replicas.keep_in_flight(partition, bytes)
+            }
             ShardRequest::Fetch(parts) => self.fetch(now, parts, out),
             ShardRequest::CancelFetch(ticket) => self.reads.cancel(ticket),
             ShardRequest::Report(ticket, report) => self.take_report(now, ticket, &report, out),

@@ -1,7 +1,9 @@
 //! What a shard keeps of a partition beside its log.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
+use chronik_memory::InFlight;
 use chronik_messages::{Asker, PartitionAnswer, ProduceRun, Produced};
 use chronik_model::{
     ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicName, TopicPartition, mutant,
@@ -31,6 +33,8 @@ pub(super) struct Partition {
     pub(super) parked: ParkedReplies,
     /// Those that wait for the leader's disk only, while there are followers.
     pub(super) parked_for_leader: ParkedReplies,
+    /// What producers have in flight, each with the end of the log behind it.
+    pub(super) in_flight: VecDeque<(Offset, InFlight)>,
     /// The last producer has asked for `acks=1`.
     pub(super) is_last_for_leader: bool,
     /// Lookups of the newest record that wait for records under way.
@@ -77,6 +81,7 @@ impl Partition {
             replica,
             parked: ParkedReplies::default(),
             parked_for_leader: ParkedReplies::default(),
+            in_flight: VecDeque::new(),
             is_last_for_leader: false,
             lookups: Vec::new(),
             deletions: Vec::new(),
@@ -122,6 +127,7 @@ impl Partition {
 
     /// Answers all that waits for records to become durable: that is not to be expected any more.
     pub(super) fn refuse_waiting(&mut self, error: ErrorCode, out: &mut ShardOutputs) {
+        self.in_flight.clear();
         self.parked_for_leader.refuse(error, out);
         self.parked.refuse(error, out);
         self.refuse_lookups(error, out);
@@ -265,6 +271,7 @@ impl Shard {
         if partition.replica.advance(stable) {
             self.show(slot, out);
         }
+        self.replicas.finish_in_flight(slot);
         if is_opening {
             self.replicas.finish_opening(now, slot);
         }

@@ -6,12 +6,15 @@
 //! **Invariants:**
 //! - A subscription gets each batch once, in order. Only what its follower reports as durable counts for the high
 //!   watermark.
-//! - A stream has at most its window and one batch under way, so a follower that does not read costs no more memory.
+//! - A stream has at most five quarters of its window and one batch under way, so a follower that does not read costs no
+//!   more memory.
 //! - Nothing looks at a partition without news.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
+use bytes::Bytes;
 use chronik_messages::{
     ConnectionId, FetchPart, FetchedPart, FrontendId, ReplyPiece, ReplyPieces, ShardId, ShardReply,
     Ticket,
@@ -34,6 +37,9 @@ use super::{Shard, ShardOutputs};
 /// A new high watermark waits so long for batches to travel with. Only consumers that read from followers wait for it.
 const HIGH_WATERMARK_DELAY: Duration = Duration::from_millis(10);
 
+/// A partition that has no more than this under way and to send passes a full window.
+const PASSING_BYTES: usize = 64 << 10;
+
 /// A node, and the epoch of its process.
 type Follower = (NodeId, BrokerEpoch);
 
@@ -52,11 +58,15 @@ struct Stream {
     ticket: Ticket,
     follower: Follower,
     window_bytes: usize,
-    /// The sum over all subscriptions.
+    /// The sum over all subscriptions of what was sent in turn.
     unconfirmed_bytes: usize,
+    /// The same of what has passed the window. That is at most a quarter of it.
+    passed_bytes: usize,
     subscriptions: FxHashMap<TopicPartition, Subscription>,
     /// Partitions that may have batches or a log start to send. They take turns at the window.
     with_news: VecDeque<TopicPartition>,
+    /// Those of them whose news have met a full window in this step.
+    may_pass: Vec<TopicPartition>,
     /// A request may be waiting for some of them. Otherwise they stay until the follower has confirmed all that it was
     /// sent: with `acks=1`, more pushes would only cost both nodes more CPU.
     is_awaited: bool,
@@ -77,8 +87,8 @@ struct Subscription {
     next: Offset,
     /// What the follower has reported.
     position: Position,
-    /// The end and the bytes of each entry that is not reported as durable.
-    unconfirmed: VecDeque<(Offset, usize)>,
+    /// The end and the bytes of each entry that is not reported as durable, and whether it has passed the window.
+    unconfirmed: VecDeque<(Offset, usize, bool)>,
     unconfirmed_bytes: usize,
     /// It has batches to send, but has taken its share of the window.
     is_at_share: bool,
@@ -99,6 +109,9 @@ impl Pushes {
             led.is_none_or(Partition::awaits_followers) || mutant!(EveryBatchPushedAtOnce);
         for stream in &mut self.streams {
             stream.note_news(partition);
+            if is_awaited && stream.unconfirmed_bytes >= stream.window_bytes {
+                stream.may_pass.push(partition);
+            }
             stream.is_awaited |= is_awaited && !stream.with_news.is_empty();
         }
     }
@@ -150,6 +163,9 @@ impl Pushes {
             if stream.is_awaited || stream.is_pinged || stream.unconfirmed_bytes == 0 {
                 stream.add_news(replicas, throttles);
             }
+            while let Some(partition) = stream.may_pass.pop() {
+                stream.pass_window(replicas, throttles, partition);
+            }
             if is_due || stream.is_pinged || !stream.push.is_empty() {
                 stream.add_high_watermarks(replicas);
                 stream.send(out);
@@ -169,8 +185,10 @@ impl Pushes {
                 follower,
                 window_bytes: 0,
                 unconfirmed_bytes: 0,
+                passed_bytes: 0,
                 subscriptions: FxHashMap::default(),
                 with_news: VecDeque::new(),
+                may_pass: Vec::new(),
                 is_awaited: false,
                 committed: Vec::new(),
                 push: PushWriter::default(),
@@ -241,9 +259,12 @@ impl Stream {
         if position.end > subscription.next.min(log.log_end) {
             return None;
         }
-        let is_durable = |(end, _): &mut (Offset, usize)| *end <= position.end;
-        while let Some((_, bytes)) = subscription.unconfirmed.pop_front_if(is_durable) {
-            self.unconfirmed_bytes -= bytes;
+        let is_durable = |(end, ..): &mut (Offset, usize, bool)| *end <= position.end;
+        while let Some((_, bytes, has_passed)) = subscription.unconfirmed.pop_front_if(is_durable) {
+            match has_passed {
+                true => self.passed_bytes -= bytes,
+                false => self.unconfirmed_bytes -= bytes,
+            }
             subscription.unconfirmed_bytes -= bytes;
         }
         let was_at_share = std::mem::take(&mut subscription.is_at_share);
@@ -311,27 +332,11 @@ impl Stream {
                 subscription.is_at_share = true;
                 return Some(());
             }
-            let request = ReadRequest {
-                from,
-                bound,
-                max_bytes: room,
-                at_least_one: true,
-                as_range: false,
-                is_urgent: true,
-            };
-            let ReadOutcome::Batches {
-                pieces,
-                bytes,
-                next_offset,
-            } = replicas.store.read(slot, &request, 0)
-            else {
-                panic!("the tail is read without the disk");
-            };
-            assert!(next_offset > from, "the tail has a batch before its end");
-            subscription.unconfirmed.push_back((next_offset, bytes));
-            (subscription.next, batches) = (next_offset, pieces);
+            let (pieces, bytes, end) = read_tail(replicas, slot, from..bound, room, true);
+            assert!(end > from, "the tail has a batch before its end");
+            subscription.note_sent(end, bytes, false);
             self.unconfirmed_bytes += bytes;
-            subscription.unconfirmed_bytes += bytes;
+            batches = pieces;
         } else if log_start <= subscription.sent_log_start {
             return Some(());
         }
@@ -340,6 +345,38 @@ impl Stream {
         if subscription.next < bound {
             self.note_news(partition);
         }
+        Some(())
+    }
+
+    /// Adds all that a partition has if that is little, so that it does not wait for those which fill the window. Whatever
+    /// else is to be done with it is left to its turn.
+    fn pass_window(
+        &mut self,
+        replicas: &mut Replicas,
+        throttles: &Throttles,
+        partition: TopicPartition,
+    ) -> Option<()> {
+        let subscription = self.subscriptions.get_mut(&partition)?;
+        let room = (PASSING_BYTES.checked_sub(subscription.unconfirmed_bytes)?)
+            .min((self.window_bytes / 4).checked_sub(self.passed_bytes)?);
+        let slot = subscription.slot(replicas, partition)?;
+        let (log, from) = (replicas.held_log(slot), subscription.next);
+        let bound = log.replicable_end();
+        let is_in_tail =
+            (log.log_start.max(log.local_start).max(log.tail_start())..bound).contains(&from);
+        if !is_in_tail || throttles.has(partition, self.follower.0) || mutant!(NothingPassesWindow)
+        {
+            return None;
+        }
+        let (batches, bytes, end) = read_tail(replicas, slot, from..bound, room, false);
+        if end < bound {
+            return None;
+        }
+        let place = subscription.place(replicas);
+        subscription.note_sent(end, bytes, true);
+        self.passed_bytes += bytes;
+        let offsets = subscription.tell(replicas, slot);
+        self.push.records(partition, place, offsets, batches);
         Some(())
     }
 
@@ -384,7 +421,13 @@ impl Stream {
     /// Returns the number that the subscription had.
     fn forget(&mut self, partition: TopicPartition) -> Option<i32> {
         let subscription = self.subscriptions.remove(&partition)?;
-        self.unconfirmed_bytes -= subscription.unconfirmed_bytes;
+        let passed = subscription
+            .unconfirmed
+            .iter()
+            .filter(|(.., has_passed)| *has_passed);
+        let passed_bytes: usize = passed.map(|(_, bytes, _)| bytes).sum();
+        self.passed_bytes -= passed_bytes;
+        self.unconfirmed_bytes -= subscription.unconfirmed_bytes - passed_bytes;
         // Or a follower that subscribes again and again would fill the list while its window is full.
         if self.with_news.len() > 2 * self.subscriptions.len() {
             let with_news = self.subscriptions.iter().filter(|(_, it)| it.has_news);
@@ -432,11 +475,43 @@ impl Subscription {
         }
     }
 
+    fn note_sent(&mut self, end: Offset, bytes: usize, has_passed: bool) {
+        self.unconfirmed.push_back((end, bytes, has_passed));
+        self.unconfirmed_bytes += bytes;
+        self.next = end;
+    }
+
     /// The high watermark and the log start for an entry.
     fn tell(&mut self, replicas: &Replicas, slot: LogSlot) -> [Offset; 2] {
         self.sent_high_watermark = replicas.led(slot).replica.high_watermark();
         self.sent_log_start = replicas.held_log(slot).log_start;
         [self.sent_high_watermark, self.sent_log_start]
+    }
+}
+
+/// Batches from memory, their size, and the offset behind them.
+fn read_tail(
+    replicas: &mut Replicas,
+    slot: LogSlot,
+    offsets: Range<Offset>,
+    max_bytes: usize,
+    at_least_one: bool,
+) -> (Vec<Bytes>, usize, Offset) {
+    let request = ReadRequest {
+        from: offsets.start,
+        bound: offsets.end,
+        max_bytes,
+        at_least_one,
+        as_range: false,
+        is_urgent: true,
+    };
+    match replicas.store.read(slot, &request, 0) {
+        ReadOutcome::Batches {
+            pieces,
+            bytes,
+            next_offset,
+        } => (pieces, bytes, next_offset),
+        ReadOutcome::OnDisk => panic!("the tail is read without the disk"),
     }
 }
 

@@ -23,6 +23,8 @@ const MIN_WINDOW_BYTES: u64 = 2 * MIN_PIECE_BYTES;
 const MAX_WINDOW_BYTES: u64 = 4 << 20;
 /// A request is late when it takes this much longer than two of the quickest commits.
 const TOLERATED_DELAY: Duration = Duration::from_millis(3);
+/// However slow those are, it is late when it takes this much longer than one of them.
+const LONGEST_DELAY: Duration = Duration::from_millis(20);
 /// The most that the smallest window adds to a commit, on a disk of 50 MB/s.
 const OWN_DELAY: Duration = Duration::from_millis(11);
 /// The disk itself has become slower when so many small commits in a row take longer than that explains.
@@ -127,7 +129,8 @@ impl<P> Pacer<P> {
     }
 
     fn is_late(&self, took: Duration) -> bool {
-        took > self.quickest_commit.unwrap_or_default() * 2 + TOLERATED_DELAY
+        let quickest = self.quickest_commit.unwrap_or_default();
+        took > quickest + LONGEST_DELAY.min(quickest + TOLERATED_DELAY)
     }
 
     fn resize(&mut self, bytes: u64) {

@@ -130,6 +130,8 @@ pub struct StoreSample {
     pub tls: Vec<TlsSample>,
     /// The memory budget.
     pub memory_limit_bytes: u64,
+    /// The bytes of producers in the node's window, and its size.
+    pub produce_window: (u64, u64),
     /// What memory is held for. Some of it under two names: batches are in the tail and in replies.
     pub memory_by_kind: Vec<(&'static str, u64)>,
     /// What clients keep in memory, as of the last count.

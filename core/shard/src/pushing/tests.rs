@@ -1,6 +1,5 @@
 //! A shard of node 1 leads the partitions of a topic, and node 2 has subscribed to all of them.
 
-use bytes::Bytes;
 use chronik_controller::{BrokerWish, Cause, PartitionNews, PartitionReport};
 use chronik_messages::{Acks, FetchParts, ShardInput, ShardRequest};
 use chronik_model::batch::batches;
@@ -245,6 +244,26 @@ fn t12_a_log_that_is_not_confirmed_leaves_others_a_part_of_the_window() {
 chronik_model::killed_by!(
     OneLogFillsWindow,
     t12_a_log_that_is_not_confirmed_leaves_others_a_part_of_the_window
+);
+
+#[test]
+fn t12_a_log_with_little_to_send_passes_a_full_window_by_a_quarter() {
+    let mut leader = Leader::new(3, 2_000);
+    let mut fill = |index| {
+        (0..)
+            .take_while(|_| !leader.produce(index).is_empty())
+            .count()
+    };
+    let [first, second, third] = [0, 1, 2].map(&mut fill);
+    assert!(second > first / 2, "{first} batches, and then {second}");
+    assert_eq!(third, 0);
+    leader.durable(1, second.try_into().unwrap());
+    assert!(leader.shard.pushes.streams[0].passed_bytes < 500);
+}
+
+chronik_model::killed_by!(
+    NothingPassesWindow,
+    t12_a_log_with_little_to_send_passes_a_full_window_by_a_quarter
 );
 
 #[test]

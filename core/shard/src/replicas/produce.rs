@@ -4,12 +4,13 @@
 //! for `acks=1`, and when the high watermark does for `acks=all`. They are durable by then, except in a lazy log
 //! (`flush.messages` above 1), where they are written but may not be synced.
 
+use chronik_memory::InFlight;
 use chronik_messages::setbacks::{Setback, Setbacks, Stream, TopicKey};
 use chronik_messages::{
     Acks, Asker, Noted, NotedTraffic, PartitionAnswer, ProducePart, ProduceRun, Produced,
     ShardReply, error_code,
 };
-use chronik_model::{ErrorCode, Now, Offset, mutant};
+use chronik_model::{ErrorCode, Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::Mode;
 use chronik_storage::log::partition_log::sequenced;
@@ -61,6 +62,33 @@ impl Replicas {
         if let Some(safe) = self.park(appended.slot, part.acks, parked) {
             let result = Ok(safe);
             out.replies.push(ShardReply::Produced { run, result });
+        }
+    }
+
+    /// Keeps bytes of a producer in flight until all replicas in sync have the present log. A partition that takes no
+    /// batches has refused those bytes.
+    pub(crate) fn keep_in_flight(&mut self, partition: TopicPartition, bytes: InFlight) {
+        let takes_batches =
+            |slot: &LogSlot| self.led(*slot).is_open() && self.store.check_writable(*slot).is_ok();
+        if let Some(slot) = self.led_slot(partition).filter(takes_batches) {
+            let end = self.held_log(slot).log_end;
+            self.led_mut(slot).in_flight.push_back((end, bytes));
+            self.finish_in_flight(slot);
+        }
+    }
+
+    /// The leader or a follower may have more of the log. The high watermark would not do: below min ISR it stands still,
+    /// while `acks=1` goes on.
+    #[inline]
+    pub(crate) fn finish_in_flight(&mut self, slot: LogSlot) {
+        if self.led(slot).in_flight.is_empty() {
+            return;
+        }
+        let own_end = self.held_log(slot).finished_end();
+        let led = self.led_mut(slot);
+        let end = led.replica.end_on_all_in_sync(own_end);
+        while let Some((_, bytes)) = led.in_flight.pop_front_if(|(until, _)| *until <= end) {
+            bytes.finish();
         }
     }
 

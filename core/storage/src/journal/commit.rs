@@ -111,6 +111,11 @@ impl Commit {
         self.frames.iter().map(SealedFrame::batches).sum()
     }
 
+    /// Whether it commits batches that have bypassed the journal.
+    pub(super) fn vouches(&self) -> bool {
+        self.frames.iter().any(|frame| frame.vouched_bytes > 0)
+    }
+
     /// The frames with batches, in order, of the shards that have followers. Those shards see them before the write.
     pub fn writing(
         &self,

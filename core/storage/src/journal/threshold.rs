@@ -22,7 +22,8 @@ const LATE: Duration = Duration::from_millis(5);
 const PERIOD: Duration = Duration::from_millis(250);
 /// One stall is no shortage.
 const MIN_LATE_COMMITS: u32 = 3;
-/// Logs in bulk leave no large commits to learn from. So the threshold doubles after this time.
+/// Logs in bulk leave no large commits to learn from. So the threshold doubles after this time, unless their small
+/// commits have been late for a tenth of it: those have waited behind the bytes of segments.
 const MEMORY: Duration = Duration::from_secs(10);
 
 /// The threshold of one disk.
@@ -32,6 +33,8 @@ pub(super) struct BulkThreshold {
     bytes: u64,
     rises_at: Mono,
     late: LateCommits,
+    /// The time of the late commits of logs in bulk, since the threshold was set.
+    late_in_bulk: Duration,
 }
 
 /// The late commits of one period. A period lasts for as long as they take half of it.
@@ -49,6 +52,7 @@ impl Default for BulkThreshold {
             bytes: MAX_BULK_BYTES,
             rises_at: Mono::MAX,
             late: LateCommits::default(),
+            late_in_bulk: Duration::ZERO,
         }
     }
 }
@@ -64,7 +68,15 @@ impl BulkThreshold {
         if is_large && took >= LATE.max(small_write * 4) && !mutant!(ScarceBytesWrittenTwice) {
             self.note_late(now, bytes, took);
         } else if is_large || self.rises_at <= now {
-            self.set(now, self.bytes * 2);
+            let is_still_short = !is_large && self.late_in_bulk >= MEMORY / 10;
+            self.set(now, self.bytes * if is_still_short { 1 } else { 2 });
+        }
+    }
+
+    /// A commit for logs in bulk is written.
+    pub(super) fn note_vouching(&mut self, took: Duration) {
+        if took >= LATE {
+            self.late_in_bulk += took;
         }
     }
 
@@ -88,6 +100,7 @@ impl BulkThreshold {
     fn set(&mut self, now: Mono, bytes: u64) {
         self.bytes = 1 << bytes.clamp(MIN_BULK_BYTES, MAX_BULK_BYTES).ilog2();
         (self.rises_at, self.late) = (now + MEMORY, LateCommits::default());
+        self.late_in_bulk = Duration::ZERO;
     }
 }
 
@@ -134,5 +147,19 @@ mod tests {
         let after = |commit| threshold(1, &[&SATURATED[..], &[commit]].concat());
         let commits = [(0, 500, 2), (9_000, 4, 1), (10_000, 4, 1)];
         assert_eq!(commits.map(after), [64, 32, 64]);
+    }
+
+    #[test]
+    fn j29_it_stays_low_while_logs_in_bulk_keep_the_disk_busy() {
+        let after_a_minute = |took_ms| {
+            let (mut threshold, took) = (BulkThreshold::default(), Duration::from_millis(took_ms));
+            threshold.set(Mono(0), MIN_BULK_BYTES);
+            for ms in (0..61_000).step_by(50) {
+                threshold.note_vouching(took);
+                threshold.note(Mono(0).plus_ms(ms), 4_096, took, took);
+            }
+            threshold.bytes() >> 10
+        };
+        assert_eq!([2, 15].map(after_a_minute), [1_024, 16]);
     }
 }

@@ -117,6 +117,9 @@ impl Underway {
         write.is_written = true;
         let took = now.since(write.began);
         let bytes = write.commit.bytes();
+        if write.commit.vouches() {
+            self.threshold.note_vouching(took);
+        }
         self.threshold.note(now, bytes, took, self.pace.alone);
         if bytes <= SMALL_COMMIT_BYTES {
             self.pace.note(now, took, write.is_alone);

@@ -9,11 +9,15 @@
 //!  bulk:    append - segment written - synced - recovery point durable - acknowledged
 //! ```
 //!
-//! A batch that no file of the journal's ring can take has its log in bulk in any case.
+//! A batch that no file of the journal's ring can take has its log in bulk in any case. So has a log that closes segments
+//! faster than the disk makes them: the journal could not be trimmed before it has.
 
-use chronik_model::{LogId, Offset};
+use chronik_model::{LogId, Offset, mutant};
 
-use super::PartitionLog;
+use super::{Mode, PartitionLog};
+
+/// A log that has so many closed segments which are not synced makes its producers wait for them.
+const UNSYNCED_SEGMENTS: usize = 4;
 
 /// Of a log whose appends go past the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -35,7 +39,7 @@ pub struct BulkPoint {
 
 impl PartitionLog {
     /// Whether the next append, of `bytes`, goes past the journal: if it has `bulk_bytes`, from when so many are on their
-    /// way to the journal, and when it `is_large`.
+    /// way to the journal, when it `is_large`, and when segments pile up.
     ///
     /// Never in the metadata log: a vote in the journal says that the entries before it are durable.
     pub(crate) fn appends_in_bulk(
@@ -47,12 +51,31 @@ impl PartitionLog {
         if self.log_id == LogId::METADATA {
             return false;
         }
-        let is_busy =
-            || self.is_steady() && self.uncommitted_bytes().max(bytes as u64) >= bulk_bytes;
+        let is_busy = || {
+            let has_much = self.uncommitted_bytes().max(bytes as u64) >= bulk_bytes;
+            (has_much || self.has_unsynced_segments()) && self.is_steady()
+        };
         if self.bulk.is_none() && (is_large || is_busy()) {
             self.bulk = Some(Bulk::default());
         }
         self.bulk.is_some()
+    }
+
+    /// End of the batches for which nobody has to wait any more. That is the stable end, unless segments pile up in a log
+    /// that acknowledges before it syncs.
+    #[must_use]
+    pub fn finished_end(&self) -> Offset {
+        match self.mode == Mode::Unjournaled && self.has_unsynced_segments() {
+            true => self.synced_end(),
+            false => self.stable_end(),
+        }
+    }
+
+    /// Segments are synced in order, so it is enough to look at one.
+    #[inline]
+    fn has_unsynced_segments(&self) -> bool {
+        let oldest = self.segments.iter().nth_back(UNSYNCED_SEGMENTS);
+        oldest.is_some_and(|it| it.synced_bytes < it.bytes) && !mutant!(SegmentsPileUp)
     }
 
     /// Whether neither a cut nor a change of mode is on its way.

@@ -24,6 +24,9 @@ pub(super) const MAX_STREAM_OUTPUT_BYTES: usize = 16 << 20;
 /// Of a request that has not begun, no more is read while others stand in line for memory.
 const FIRST_BYTES: usize = 8 << 10;
 
+/// Two records of TLS: one that is decrypted, and the beginning of the next.
+const TLS_BUFFERED_BYTES: u64 = 32 << 10;
+
 /// A client's socket, with its partial request and its unsent replies.
 #[derive(Debug)]
 pub(super) struct Connection {
@@ -173,6 +176,18 @@ impl Connection {
     /// Size of the request of which a part has come, or 0 if none has.
     pub(super) const fn bytes_of_partial_request(&self) -> usize {
         self.reader.frame_bytes()
+    }
+
+    /// What has the part of a request that was read.
+    pub(super) const fn reader(&self) -> &FrameReader {
+        &self.reader
+    }
+
+    /// Whether so many bytes wait to be read. With TLS some may have left the socket already, so it is a guess.
+    pub(super) fn has_received(&self, bytes: usize) -> bool {
+        let in_socket = rustix::io::ioctl_fionread(&self.stream).unwrap_or(0);
+        let in_channel = self.tls.as_ref().map_or(0, |_| TLS_BUFFERED_BYTES);
+        in_socket + in_channel >= bytes as u64
     }
 
     /// What the frontend needs to know whether the client has stalled.

@@ -4,7 +4,6 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use chronik_memory::Line;
 use chronik_model::Now;
 use chronik_node::{ConnectionId, FrontendInput};
 
@@ -66,12 +65,14 @@ impl EventLoop {
 
     /// Whether there is memory to read more of the connection. If not, it is read again when there is.
     fn admit(&mut self, now: Now, id: ConnectionId) -> bool {
-        let Some(connection) = self.connection(id) else {
+        let place = self.connections.get(id.index as usize);
+        let Some(connection) = place.and_then(Option::as_ref).filter(|it| it.id == id) else {
             return false;
         };
         let bytes = connection.bytes_of_partial_request();
         if bytes == 0 || !connection.is_stranger {
-            return self.frontend.has_memory_for(now, id, bytes);
+            let has_arrived = |bytes| connection.has_received(bytes);
+            return (self.frontend).has_memory_for(now, id, connection.reader(), has_arrived);
         }
         if connection.login_lease.is_none() {
             self.admit_stranger(now, id, bytes);
@@ -99,7 +100,7 @@ impl EventLoop {
     }
 
     fn receive_into(&mut self, now: Now, id: ConnectionId, scratch: &mut BytesMut) -> Received {
-        let is_wanted = self.hub.memory.is_waited_in(Line::Requests);
+        let is_wanted = self.hub.memory.holds_requests_back();
         let Some(connection) = self.connection(id) else {
             return Received::Nothing;
         };

@@ -96,6 +96,7 @@ pub(super) fn store_sampler(
             validated: Vec::new(),
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
+            produce_window: memory.window(),
             memory_by_kind,
             state,
             search: IndexSample::default(),

@@ -63,6 +63,16 @@ pub(super) const SPACE: &[Family] = &[
     gauge("chronik_memory_limit_bytes", "Memory budget", |s| {
         s.store.memory_limit_bytes
     }),
+    gauge(
+        "chronik_produce_in_flight_bytes",
+        "Batches that the node has taken from producers in the last 2 s, and that not all replicas in sync have yet",
+        |s| s.store.produce_window.0,
+    ),
+    gauge(
+        "chronik_produce_window_bytes",
+        "While so much is in flight, large Produce requests wait in their sockets",
+        |s| s.store.produce_window.1,
+    ),
     gauges(
         "chronik_memory_held_bytes",
         "Memory by what it is held for; batches can be in the tail and in replies at once",

@@ -136,9 +136,18 @@ impl Door {
         self.reader.next(&mut self.scratch)
     }
 
-    /// Whether a read would bring anything, and then the size of the request of which a part has come.
-    pub(super) fn readable(&self) -> Option<usize> {
-        (!self.inbox.is_empty()).then(|| self.reader.frame_bytes())
+    /// Whether a read would bring anything, and then what has the part of a request that was read.
+    pub(super) fn readable(&self) -> Option<&FrameReader> {
+        (!self.inbox.is_empty()).then_some(&self.reader)
+    }
+
+    /// Whether so many bytes wait to be read.
+    pub(super) fn has_received(&self, bytes: usize) -> bool {
+        let lengths = self.inbox.iter().map(|piece| match piece {
+            Piece::Bytes(bytes) => bytes.len(),
+            Piece::Open | Piece::End => 0,
+        });
+        lengths.sum::<usize>() >= bytes
     }
 
     /// Reads once.

@@ -81,9 +81,11 @@ impl Node {
             }
             let machine = self.frontends.get_mut(usize::from(frontend));
             let is_read = |it: &mut Frontend| {
-                let has_memory =
-                    |it: &mut Frontend, bytes| it.has_memory_for(moment.now, id, bytes);
-                it.accepts(id) && door.readable().is_some_and(|bytes| has_memory(it, bytes))
+                let has_arrived = |bytes| door.has_received(bytes);
+                let has_memory = |it: &mut Frontend, reader| {
+                    it.has_memory_for(moment.now, id, reader, has_arrived)
+                };
+                it.accepts(id) && door.readable().is_some_and(|reader| has_memory(it, reader))
             };
             if self.ending >= Ending::Draining || !machine.is_some_and(is_read) {
                 let machine = self.frontends.get(usize::from(frontend));

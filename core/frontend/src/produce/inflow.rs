@@ -1,0 +1,93 @@
+//! Counts the batches of each connection for [flow control](chronik_memory::Flow), and pauses one whose window is full.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use chronik_memory::{COUNTED_BYTES, Flow};
+use chronik_messages::{ConnectionId, ShardId, ShardRequest};
+use chronik_model::Mono;
+
+use super::slot::{PartResult, ProduceSlot};
+use crate::connection::Connection;
+use crate::{Frontend, FrontendOutput};
+
+/// What a batch counts beside its bytes: a small one may take a whole segment.
+const BATCH_BYTES: u64 = 256;
+/// After this time a paused connection hands in one more request. So its client hears what is wrong with a disk, and the
+/// node hears that the client is gone.
+const LONGEST_PAUSE: Duration = Duration::from_secs(10);
+
+/// What a connection has produced.
+#[derive(Debug, Default)]
+pub(crate) struct Inflow {
+    /// Since its batches were last counted.
+    uncounted_bytes: u64,
+    /// How often they were.
+    counts: usize,
+    flow: Option<Flow>,
+    paused_at: Option<Mono>,
+}
+
+impl Inflow {
+    pub(crate) const fn is_paused(&self) -> bool {
+        self.paused_at.is_some()
+    }
+}
+
+impl Frontend {
+    /// Counts the batches of a request that were handed on.
+    #[inline]
+    pub(super) fn count_in_flight(
+        &mut self,
+        id: ConnectionId,
+        slot: &ProduceSlot,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let inflow = &mut self.connections.of_request(id).inflow;
+        inflow.uncounted_bytes += slot.arrival.bytes + u64::from(slot.waiting) * BATCH_BYTES;
+        if inflow.uncounted_bytes >= COUNTED_BYTES && slot.waiting > 0 {
+            self.put_in_flight(id, slot, out);
+        }
+    }
+
+    /// One partition stands for all that the connection has sent since the last time. Those of a request take turns at that.
+    fn put_in_flight(
+        &mut self,
+        id: ConnectionId,
+        slot: &ProduceSlot,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let (now, env) = (slot.arrival.at, &self.env);
+        let inflow = &mut self.connections.of_request(id).inflow;
+        let parts = slot.parts.as_slice().iter();
+        let mut waiting = parts.filter(|part| matches!(part.result, PartResult::Waiting));
+        let chosen = waiting.nth(inflow.counts % slot.waiting as usize);
+        let partition = chosen.and_then(super::slot::Part::partition);
+        let partition = partition.expect("a batch that was handed on has a partition");
+        inflow.counts = inflow.counts.wrapping_add(1);
+
+        let new = || Flow::new(Arc::clone(&env.config.memory), env.waiter());
+        let flow = inflow.flow.get_or_insert_with(new);
+        let in_flight = flow.take(now, std::mem::take(&mut inflow.uncounted_bytes));
+        let shard = ShardId::of(partition, env.config.shard_count);
+        let request = ShardRequest::InFlight(partition, in_flight);
+        out.push(FrontendOutput::Shard(shard, request));
+        if !flow.has_room(now) && inflow.paused_at.replace(now).is_none() {
+            self.intake.pause(now, id);
+        }
+    }
+
+    /// Lets a paused connection go on if it may. Returns whether it is still paused.
+    pub(crate) fn stays_paused(&mut self, now: Mono, id: ConnectionId) -> bool {
+        let Some(Connection { inflow, .. }) = self.connections.get(id) else {
+            return false;
+        };
+        let flow = inflow.flow.as_mut().expect("a full window was the cause");
+        let may_go_on = |at: &mut Mono| flow.has_room(now) || now.since(*at) >= LONGEST_PAUSE;
+        if inflow.paused_at.take_if(may_go_on).is_none() {
+            return true;
+        }
+        self.connections.look_at(id);
+        false
+    }
+}

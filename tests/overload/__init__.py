@@ -1,0 +1,1 @@
+"""More load than the disks can take."""
