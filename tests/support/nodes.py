@@ -25,6 +25,8 @@ class Node(ChronikBroker):
         super().__init__(root, QUICK_RETURN | (properties or {}))
         self.node_id = node_id
         self.addresses = {kind: f"{self.host}:{free_port()}" for kind in KINDS} | {"kafka": self.bootstrap}
+        # Where the others are told to connect, if that is elsewhere.
+        self.advertised: dict[str, str] = {}
         # What [[peers]] lists, by node id.
         self.peers: dict[int, dict[str, str]] = {}
 
@@ -32,7 +34,7 @@ class Node(ChronikBroker):
         lines = [f"node_id = {self.node_id}", "replication_factor = 3", "min_insync_replicas = 2"]
         lines += [f'data_dir = "{self.data_dir}"', "[config]", *toml_lines(self.properties)]
         lines += ["[bind]", *toml_lines(self.addresses), f'metrics = "{self.host}:{self.metrics_port}"']
-        lines += ["[advertise]", *toml_lines(self.addresses)]
+        lines += ["[advertise]", *toml_lines(self.addresses | self.advertised)]
         for node_id, addresses in self.peers.items():
             lines += ["[[peers]]", f"id = {node_id}", *toml_lines(addresses)]
         path = self.root / "node.toml"

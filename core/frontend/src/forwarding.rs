@@ -26,7 +26,7 @@ use super::{
     BROKER_LISTENER, CloseReason, Connections, Environment, FrontendOutput, Observation, Slot,
 };
 use crate::api::access::Trail;
-use crate::api::forward::{Answerer, Frames, Incoming, Manner, Merge, Plan, Ways};
+use crate::api::forward::{ANSWER_MS, Answerer, Frames, Incoming, Manner, Merge, Plan, Ways};
 use crate::api::{Context, HandlerError, Request};
 use crate::step_context::StepContext;
 
@@ -273,6 +273,23 @@ impl Forwarding {
             None => {
                 let reason = "it answers another request: check its address for brokers";
                 self.end_tunnel(cx, id.client, id.node_id, Some(reason));
+            }
+        }
+    }
+
+    /// An answer is on its way in. The time that it takes counts for none of the requests in its tunnel (rule T15).
+    pub(super) fn extend_waits(&mut self, cx: &StepContext<'_>, id: TunnelId) {
+        let is_fenced = cx.env.view.image.live_epoch(id.node_id).is_none();
+        let until = (cx.now.mono).plus_ms(if is_fenced { FENCED_MS } else { ANSWER_MS });
+        let tunnel = (self.tunnels.get(&id.client)).and_then(|it| it.get(&id.node_id));
+        let waiting = tunnel.filter(|it| it.id == id).map(|it| &it.waiting);
+        for ticket in waiting.into_iter().flatten().filter_map(|it| it.1) {
+            if let Some(request) = self.requests.get_mut(&ticket)
+                && request.deadline < until
+            {
+                let before = std::mem::replace(&mut request.deadline, until);
+                self.timers.disarm(before, ticket);
+                self.timers.arm(until, ticket);
             }
         }
     }

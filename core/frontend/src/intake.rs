@@ -392,7 +392,8 @@ fn stalled_bytes(now: Mono, connection: &Connection, socket: SocketState, limit:
     let elapsed_ms = u64::try_from(now.since(*since).as_millis()).unwrap_or(u64::MAX);
     let received = lease.bytes().saturating_sub(socket.missing_bytes as u64);
     let pace = LEAST_BYTES_PER_MS.max(lease.bytes() / LONGEST_MS);
-    let is_slow = is_long_ago(socket.last_received) || received < elapsed_ms.saturating_mul(pace);
+    let is_behind = received < elapsed_ms.saturating_mul(pace) && !connection.is_of_node;
+    let is_slow = is_long_ago(socket.last_received) || is_behind;
     // One that waits for its own earlier requests, or for its quota, can not move.
     let does_not_send = is_long_ago(*since) && is_slow && connection.has_room(limit);
     unsent + lease.bytes() * u64::from(does_not_send || does_not_read)

@@ -228,6 +228,11 @@ impl Frontend {
                     forwarding.tunnel_news(cx, id, frame)
                 });
             }
+            FrontendInput::TunnelReceiving(id) => {
+                self.lend(now, out, |cx, _, forwarding| {
+                    forwarding.extend_waits(cx, id)
+                });
+            }
             FrontendInput::Memory => self.look_at_memory(now, out),
             FrontendInput::Tick => self.tick(now, out),
         }

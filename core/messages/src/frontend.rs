@@ -42,6 +42,8 @@ pub enum FrontendInput {
     Dismiss,
     /// A tunnel has brought a frame, without its length prefix. `None`: it has ended, or did not come about.
     Tunnel(TunnelId, Option<Bytes>),
+    /// A tunnel has brought a part of a frame.
+    TunnelReceiving(TunnelId),
     /// The memory budget has woken this frontend.
     Memory,
     /// A deadline passed.

@@ -117,6 +117,9 @@ pub enum PeersInput {
     Refused(LinkId),
     /// A frame came in, without its length prefix.
     Frame(LinkId, Bytes),
+    /// A large frame is on its way over a connection that this node has opened, in either direction, and it moves. The host
+    /// says so at least once a second.
+    Transferring(LinkId),
     /// The deadline of the peers passed.
     Tick,
 }

@@ -166,6 +166,7 @@ mod chosen {
         HighWatermarkWaitsForBatches: "a follower hears of a high watermark only with the next batch or ping",
         LostStreamKeepsSubscriptions: "a follower waits for batches on a connection that is lost",
         AnyPushContinues: "a follower takes a push that does not continue its log",
+        TransferHasDeadline: "a connection between nodes is given up while a large frame moves on it",
         UnknownSubscriptionStays: "a follower leaves a leader its subscriptions of a lost connection",
         RestartedBrokerLeads: "a broker that has just restarted is elected like any other",
         StepsNeverPause: "compaction and discards go on at full speed beside late commits",

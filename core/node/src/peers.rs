@@ -3,7 +3,7 @@
 //!
 //! One connection to each node always stands, and tells whether the node is there. The others are opened when there is
 //! something to send. When a connection ends, each request on it is answered with nothing: its sender decides whether to ask
-//! again.
+//! again. No transfer has a deadline as a whole: a connection is given up only when its bytes stop (rule T15).
 
 mod clocks;
 mod envelope;
@@ -21,7 +21,7 @@ use chronik_controller::{
 use chronik_messages::{
     Greeting, Levels, LinkId, Message, Order, Peer, PeerTicket, PeersInput, QuorumInput, Sign,
 };
-use chronik_model::{ClusterTime, Level, Mono, NodeId, Now};
+use chronik_model::{ClusterTime, Level, Mono, NodeId, Now, mutant};
 
 use clocks::Clocks;
 use envelope::{
@@ -84,6 +84,8 @@ struct Link {
     queued_bytes: usize,
     /// The requests without an answer, oldest first.
     waiting: VecDeque<Waiting>,
+    /// When a large frame was last seen to move.
+    transferring_at: Option<Mono>,
 }
 
 #[derive(Debug)]
@@ -91,7 +93,7 @@ struct Waiting {
     /// The quorum's number for its question; 0 on other lanes.
     number: u64,
     correlation_id: i32,
-    deadline: Mono,
+    since: Mono,
 }
 
 impl Peers {
@@ -118,10 +120,10 @@ impl Peers {
     /// When [`PeersInput::Tick`] is wanted.
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
-        let oldest = self.links.values().filter_map(|link| link.waiting.front());
+        let links = self.links.iter();
         let watches = self.watches.values().filter_map(Watch::deadline);
-        oldest
-            .map(|waiting| waiting.deadline)
+        links
+            .filter_map(|((_, lane), link)| link.deadline(*lane))
             .chain(watches)
             .chain(self.greetings.deadline())
             .min()
@@ -152,10 +154,7 @@ impl Peers {
                 let answer = encode_hello(ticket.correlation_id, &hello, self.config.levels);
                 out.push(PeersOutput::Send(ticket.link, answer));
             }
-            PeersInput::Vote(message) => {
-                let lane = Lane::of(&message);
-                self.notify((message.to(), lane), Kind::Raft, &message.encode(), out);
-            }
+            PeersInput::Vote(message) => self.vote(now.mono, &message, out),
             PeersInput::Heartbeat(to, heartbeat) => self.beat(now.mono, to, &heartbeat, out),
             PeersInput::Status(to, note) => {
                 self.notify((to, Lane::Votes), Kind::Status, &note, out)
@@ -200,6 +199,7 @@ impl Peers {
             PeersInput::Lost(id) => self.lost(now, id, false, out),
             PeersInput::Refused(id) => self.lost(now, id, true, out),
             PeersInput::Frame(id, frame) => self.frame(now, id, &frame, out),
+            PeersInput::Transferring(id) => self.note_transfer(now.mono, id),
             PeersInput::Tick => self.give_up(now, out),
         }
         self.keep_watch(now, out);
@@ -211,6 +211,16 @@ impl Peers {
             level == Level::NEWEST || input.level() <= level,
             "a message is sent above level {level} (rule V1)"
         );
+    }
+
+    /// Raft repeats a snapshot that is not answered within seconds. The copies must not pile up behind the first.
+    fn vote(&mut self, now: Mono, message: &PeerMessage, out: &mut Vec<PeersOutput>) {
+        let key = (message.to(), Lane::of(message));
+        let moved = self.links.get(&key).and_then(|link| link.transferring_at);
+        let is_busy = moved.is_some_and(|at| now < at.plus_ms(TRANSFERRING_MS));
+        if !(is_busy && message.is_snapshot()) {
+            self.notify(key, Kind::Raft, &message.encode(), out);
+        }
     }
 
     fn ask(
@@ -310,15 +320,10 @@ impl Peers {
         frame: Bytes,
         out: &mut Vec<PeersOutput>,
     ) {
-        let timeout_ms = if key.1 == Lane::Votes {
-            PING_TIMEOUT_MS
-        } else {
-            ANSWER_TIMEOUT_MS
-        };
         let waiting = Waiting {
             number,
             correlation_id,
-            deadline: now.mono.plus_ms(timeout_ms),
+            since: now.mono,
         };
         match self.link(key, out) {
             Some(link) => {
@@ -344,6 +349,7 @@ impl Peers {
                 queued: VecDeque::new(),
                 queued_bytes: 0,
                 waiting: VecDeque::new(),
+                transferring_at: None,
             }
         });
         Some(link)
@@ -367,6 +373,13 @@ impl Peers {
                     .drain(..)
                     .map(|frame| PeersOutput::Send(id, frame)),
             );
+        }
+    }
+
+    fn note_transfer(&mut self, now: Mono, id: LinkId) {
+        let link = self.links.values_mut().find(|link| link.id == id);
+        if let Some(link) = link.filter(|_| !mutant!(TransferHasDeadline)) {
+            link.transferring_at = Some(now);
         }
     }
 
@@ -535,11 +548,8 @@ impl Peers {
         for id in self.greetings.late(now.mono) {
             self.close(now, id, "it does not answer".to_owned(), out);
         }
-        let is_late = |link: &Link| {
-            let oldest = link.waiting.front();
-            oldest.is_some_and(|waiting| waiting.deadline <= now.mono)
-        };
-        let late = self.links.iter().filter(|(_, link)| is_late(link));
+        let is_late = |lane, link: &Link| link.deadline(lane).is_some_and(|due| due <= now.mono);
+        let late = self.links.iter().filter(|(key, link)| is_late(key.1, link));
         let late: Vec<(NodeId, LinkId)> = late.map(|((to, _), link)| (*to, link.id)).collect();
         for (to, id) in late {
             let reason = format!(
@@ -552,6 +562,17 @@ impl Peers {
 }
 
 impl Link {
+    /// When the connection is given up, unless an answer comes. The time of a transfer does not count.
+    fn deadline(&self, lane: Lane) -> Option<Mono> {
+        let since = self
+            .transferring_at
+            .max(Some(self.waiting.front()?.since))?;
+        Some(since.plus_ms(match lane == Lane::Votes {
+            true => PING_TIMEOUT_MS,
+            false => ANSWER_TIMEOUT_MS,
+        }))
+    }
+
     fn send(&mut self, frame: Bytes, out: &mut Vec<PeersOutput>) {
         if self.is_open {
             out.push(PeersOutput::Send(self.id, frame));
@@ -566,8 +587,10 @@ impl Link {
 const ANYBODY: NodeId = NodeId(-1);
 /// As long as a session by default, so that a slow answer fences no broker sooner than silence does.
 const PING_TIMEOUT_MS: i64 = 3_000;
-/// No request waits this long at a broker that is well: a Fetch waits for half a second.
+/// No request waits this long for the first bytes of a broker that is well: a Fetch waits for half a second.
 const ANSWER_TIMEOUT_MS: i64 = 10_000;
+/// A transfer is over when the host has not told of it for this long.
+const TRANSFERRING_MS: i64 = 2_000;
 /// Bytes of votes that wait for one connection.
 const MAX_QUEUED_VOTES: usize = 4 << 20;
 

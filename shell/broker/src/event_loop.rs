@@ -25,6 +25,7 @@ mod shards;
 mod standby;
 pub(crate) mod threads;
 mod tunnels;
+pub(crate) mod undelivered;
 
 use std::collections::VecDeque;
 use std::io;

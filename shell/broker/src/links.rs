@@ -71,6 +71,8 @@ pub(crate) struct Links {
     scratch: BytesMut,
     /// When to accept once more, after a failure.
     accept_again: Option<Mono>,
+    /// When to look for transfers next.
+    next_look: Mono,
     troubles: Troubles,
     repeats: RepeatLimit<String>,
     /// Nothing is accepted, opened or sent any more.
@@ -121,6 +123,7 @@ impl Links {
             unread: BTreeSet::new(),
             scratch: BytesMut::new(),
             accept_again: None,
+            next_look: Mono(0),
             repeats: RepeatLimit::new(REPEAT_INTERVAL),
             closed: false,
         })
@@ -140,6 +143,7 @@ impl Links {
         let attempts = self.attempts.values();
         let attempts = attempts.filter_map(|attempt| Some(attempt.trying.as_ref()?.1));
         let machine = self.machine.deadline().filter(|_| !self.closed);
+        let machine = machine.map(|due| due.min(self.next_look));
         let handshake = self
             .connections
             .values()
@@ -220,6 +224,7 @@ impl Links {
 
     fn timers(&mut self) {
         let now = self.hub.clock.now();
+        self.look_for_transfers(now.mono);
         if self.machine.deadline().is_some_and(|due| due <= now.mono) {
             self.news.push_back(PeersInput::Tick);
         }
@@ -241,6 +246,20 @@ impl Links {
         if self.accept_again.take_if(|at| *at <= now.mono).is_some() {
             for place in 0..self.listeners.len() {
                 self.accept(place);
+            }
+        }
+    }
+
+    /// Tells the machine of the connections on which a large frame moves (rule T15).
+    fn look_for_transfers(&mut self, now: Mono) {
+        if now < self.next_look {
+            return;
+        }
+        self.next_look = now + TRANSFER_LOOK;
+        for (id, connection) in &mut self.connections {
+            let is_opened = matches!(id, LinkId::Opened(_));
+            if is_opened && (connection.is_receiving() || connection.is_sending()) {
+                self.news.push_back(PeersInput::Transferring(*id));
             }
         }
     }
@@ -611,6 +630,8 @@ const READS_PER_TURN: usize = 16;
 const MAX_ACCEPTED: usize = 4 * chronik_node::MAX_MEMBERS;
 /// How long to wait for files, or whatever else was missing to accept a connection.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
+/// How often [`PeersInput::Transferring`] is said.
+const TRANSFER_LOOK: Duration = Duration::from_secs(1);
 /// The same trouble is told once in this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// Shorter waits take one more system call, because mio rounds up to whole milliseconds.

@@ -59,6 +59,7 @@ const UNSAFE_FILES: &[&str] = &[
     // Calls librdkafka where the safe wrapper costs more than the call.
     "tools/bench/src/librdkafka/native_calls.rs",
     // System calls that no library wraps.
+    "shell/broker/src/event_loop/undelivered.rs",
     "shell/disk/src/lease.rs",
     "shell/disk/src/pacing.rs",
     "server/src/static_libc.rs",

@@ -52,6 +52,13 @@ impl Frontend {
         follower.is_some_and(|it| it.reports > 0)
     }
 
+    /// Whether another node is known to be at the other end of this connection.
+    #[must_use]
+    pub fn is_of_node(&self, id: ConnectionId) -> bool {
+        let connection = self.connections.peek(id);
+        connection.is_some_and(|it| it.is_of_node || it.is_introduced)
+    }
+
     /// # Errors
     /// The sender may not fetch as a follower, or the bytes are no report.
     pub(crate) fn take_report(

@@ -124,6 +124,41 @@ fn who_waits_on_a_lost_connection_is_told() {
 }
 
 #[test]
+fn t15_a_connection_is_given_up_only_when_its_bytes_stop() {
+    let (to, shard, frame) = (TWO, SHARD, Bytes::from_static(b"\0\0\0\x01?"));
+    let fetch = PeersInput::Fetch {
+        to,
+        shard,
+        kind: FetchKind::CatchUp,
+        number: 1,
+        frame: frame.clone(),
+    };
+    let ping = PeersInput::Report {
+        to,
+        shard,
+        is_ping: true,
+        frame,
+    };
+    for request in [fetch, ping, ask(1)] {
+        let mut one = peers(ONE, "c");
+        let (link, _) = connected(&step(&mut one, 0, request));
+        step(&mut one, 0, PeersInput::Opened(link));
+        for at_ms in (1..=40).map(|second| second * 1_000) {
+            step(&mut one, at_ms, PeersInput::Transferring(link));
+            assert!(step(&mut one, at_ms, PeersInput::Tick).is_empty());
+        }
+        assert_eq!(one.deadline(), Some(Mono(0).plus_ms(50_000)));
+        let out = step(&mut one, 50_000, PeersInput::Tick);
+        assert!(matches!(out[0], PeersOutput::Close(id, _) if id == link));
+    }
+}
+
+chronik_model::killed_by!(
+    TransferHasDeadline,
+    t15_a_connection_is_given_up_only_when_its_bytes_stop
+);
+
+#[test]
 fn a_stream_is_given_up_only_after_a_ping_and_its_shard_always_hears_of_a_loss() {
     let mut one = peers(ONE, "c");
     let report = |is_ping| PeersInput::Report {

@@ -14,6 +14,7 @@ use mio::net::TcpStream;
 use super::encrypted::Encrypted;
 use super::output::Output;
 use super::receive::receive;
+use super::undelivered::undelivered_bytes;
 use crate::connection_limits::Pass;
 
 /// A connection with this much output waiting hands in no more requests.
@@ -39,8 +40,10 @@ pub(super) struct Connection {
     /// When bytes last came in or went out.
     pub(super) last_active: Mono,
     pub(super) last_received: Mono,
-    /// When the socket was last written to. A blocked one is not, until its client reads.
+    /// When the socket was last written to. A blocked one is not, until its client has read a good part.
     pub(super) last_sent: Mono,
+    /// What the system had not delivered at the last [`Connection::note_delivery`].
+    undelivered_bytes: usize,
     /// The socket takes no more; writability is waited for.
     pub(super) blocked: bool,
     /// The client sends nothing more, so that a read has to find the end of what it sent.
@@ -102,6 +105,7 @@ impl Connection {
             last_active: now,
             last_received: now,
             last_sent: now,
+            undelivered_bytes: 0,
             blocked: false,
             hung_up: false,
             is_stranger: false,
@@ -188,6 +192,14 @@ impl Connection {
         let in_socket = rustix::io::ioctl_fionread(&self.stream).unwrap_or(0);
         let in_channel = self.tls.as_ref().map_or(0, |_| TLS_BUFFERED_BYTES);
         in_socket + in_channel >= bytes as u64
+    }
+
+    /// Counts it as a write if the other end has taken any bytes since the last call.
+    pub(super) fn note_delivery(&mut self, now: Mono) {
+        let bytes = undelivered_bytes(&self.stream);
+        if std::mem::replace(&mut self.undelivered_bytes, bytes) != bytes {
+            self.last_sent = now;
+        }
     }
 
     /// What the frontend needs to know whether the client has stalled.

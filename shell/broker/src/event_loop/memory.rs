@@ -39,6 +39,12 @@ impl EventLoop {
             // It is this loop that slept, or was held up: what they did meanwhile is not known yet.
             return;
         }
+        // A node on a slow link would only ask for the same bytes again (rule T15).
+        for connection in self.connections.iter_mut().flatten() {
+            if connection.blocked && self.frontend.is_of_node(connection.id) {
+                connection.note_delivery(now.mono);
+            }
+        }
         let sockets = self.connections.iter().flatten().map(Connection::state);
         for id in self.frontend.stalled(now, sockets) {
             if !self.hub.memory.is_wanted() && self.hub.memory.has_room_to_forward() {

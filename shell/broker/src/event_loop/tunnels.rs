@@ -222,6 +222,12 @@ impl EventLoop {
             (connection.login).get_or_insert_with(|| NodeLogin::calling(own, self.hub.clock));
         }
         let result = tunnel.exchange(now.mono, &mut tunnels.scratch, &mut answers);
+        let is_receiving = match &mut tunnel.state {
+            TunnelState::Open(connection) => connection.is_receiving(),
+            TunnelState::Resolving(_) | TunnelState::Connecting(_) | TunnelState::Failed(_) => {
+                false
+            }
+        };
         if tunnel.state.has_deadline() {
             tunnels.connecting.insert(number);
         }
@@ -241,6 +247,9 @@ impl EventLoop {
                 .take(Kind::Replies, answer.len())
                 .keep(answer);
             self.step(now, FrontendInput::Tunnel(id, Some(answer)));
+        }
+        if is_receiving {
+            self.step(now, FrontendInput::TunnelReceiving(id));
         }
         if let Err(reason) = result {
             let reason = format!("forwarding to node {}: {reason}", id.node_id.0);

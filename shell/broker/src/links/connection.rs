@@ -13,6 +13,7 @@ use mio::net::TcpStream;
 use super::login::NodeLogin;
 use crate::event_loop::output::Output;
 use crate::event_loop::receive::receive;
+use crate::event_loop::undelivered::undelivered_bytes;
 
 /// A node that takes no more than this is cut off: what waits for it is repeated on the next connection.
 const MAX_QUEUED_BYTES: usize = 64 << 20;
@@ -21,6 +22,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// After this without a sign of life, bytes that were sent are taken for lost, and with them the connection. The system
 /// alone would try for a quarter of an hour, at ever longer intervals, and not notice that the node is back.
 const SEND_TIMEOUT_MS: u32 = 5_000;
+/// More than pings and heartbeats ever have on their way.
+const BACKLOG_BYTES: usize = 16 << 10;
 
 /// A connection that this node is opening.
 #[derive(Debug)]
@@ -151,6 +154,8 @@ pub(crate) struct Connection {
     /// Set before the first frame, if the listener has SASL.
     pub(crate) login: Option<Box<NodeLogin>>,
     reader: FrameReader,
+    /// What the next frame lacked at the last [`Connection::is_receiving`].
+    missing_bytes: usize,
     output: Output,
 }
 
@@ -183,6 +188,7 @@ impl Connection {
             last_read: now,
             hung_up: false,
             reader: FrameReader::new(FrameLimits { max_frame_bytes }),
+            missing_bytes: 0,
             output: Output::default(),
         })
     }
@@ -263,6 +269,17 @@ impl Connection {
                 (Err(error), _) => return Read::Garbage(error.to_string()),
             }
         }
+    }
+
+    /// Whether a frame is on its way in, and has grown since the last call.
+    pub(crate) fn is_receiving(&mut self) -> bool {
+        let bytes = self.reader.wanted();
+        std::mem::replace(&mut self.missing_bytes, bytes) != bytes && bytes > 0
+    }
+
+    /// Whether a large frame is on its way out. It moves, or the system would end the connection ([`SEND_TIMEOUT_MS`]).
+    pub(crate) fn is_sending(&self) -> bool {
+        undelivered_bytes(&self.stream) > BACKLOG_BYTES
     }
 
     /// A listener in plain text closes without a word when it is greeted with TLS.

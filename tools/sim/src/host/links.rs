@@ -80,6 +80,9 @@ impl Node {
         while let Some(link) = self.links.links.get_mut(&id) {
             match link.reader.next(&mut bytes) {
                 Ok(Some(frame)) => self.step_peers(stage, moment, PeersInput::Frame(id, frame)),
+                Ok(None) if link.wire.is_none() && link.reader.frame_bytes() > 0 => {
+                    return self.step_peers(stage, moment, PeersInput::Transferring(id));
+                }
                 Ok(None) => return,
                 Err(error) => panic!("brokers send each other frames: {error}"),
             }

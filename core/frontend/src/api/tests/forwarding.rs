@@ -175,6 +175,18 @@ fn a_node_that_ends_is_silent_or_talks_nonsense_fails_its_own_partitions_only() 
 }
 
 #[test]
+fn t15_a_tunnel_is_given_up_only_when_the_bytes_of_its_answer_stop() {
+    let mut frontend = frontend();
+    let tunnel = sent(&mut frontend, produce("t", &[1], -1))[0];
+    for at_ms in [30_000, 60_000] {
+        step(&mut frontend, at_ms, FrontendInput::TunnelReceiving(tunnel));
+        assert!(step(&mut frontend, at_ms + 30_000, FrontendInput::Tick).is_empty());
+    }
+    let outputs = step(&mut frontend, 95_000, FrontendInput::Tick);
+    assert_eq!(told(outputs), [(TIMED_OUT, -1)]);
+}
+
+#[test]
 fn a_client_that_leaves_takes_its_tunnels_and_deadlines_along() {
     let mut frontend = frontend();
     sent(&mut frontend, produce("t", &[1], -1));
