@@ -47,6 +47,41 @@ def test_a_node_that_starts_with_a_wrong_clock_goes_by_the_others(cluster: Clust
     assert any((it["check"], it["level"]) == ("clocks", "warning") for it in findings), findings
 
 
+@pytest.mark.parametrize("days", [-3, 3])
+def test_two_nodes_whose_clocks_differ_take_records_and_none_expires_early(cluster: Cluster, days: int):
+    cluster.start({"log.retention.check.interval.ms": str(int(CHECK_S * 1_000))})
+    one_day = {"retention.ms": str(DAY_S * 1_000)}
+    cluster.create_topic("created", 3, one_day)
+    cluster.create_topic("stamped", 3, one_day | {"message.timestamp.type": "LogAppendTime"})
+    cluster.create_topic("short", 3, {"retention.ms": "1000"})
+    one_each = [{"value": "v", "partition": partition} for partition in range(3)]
+    write_records(cluster.bootstrap, "created", one_each)
+    cluster.stop()
+    right, wrong, _ = cluster.nodes
+    make_adjustable(wrong)
+    set_clock(wrong, days * DAY_S)
+    two = Cluster([right, wrong]).start()
+    for topic in ("created", "stamped", "short"):
+        two.wait_in_sync(topic)
+        write_records(two.bootstrap, topic, one_each)
+    for node, other in [(right, wrong), (wrong, right)]:
+        node.wait_for_line(f"the clocks of this node and of node {other.node_id} differ", timeout_s=5)
+        assert "correct its clock" not in node.stderr()
+
+    cluster.start()
+    wrong.wait_for_line("correct its clock")
+    cluster.stop()
+    set_clock(wrong, 0)
+    cluster.start()
+    for topic in ("created", "stamped", "short"):
+        cluster.wait_healed(topic)
+    is_empty = lambda: [log[:2] for log in logs_of(cluster.nodes, "short")] == [(1, 1)] * 3
+    wait_until("the records of a second to expire", PATIENCE_S, is_empty)
+    assert [log[:2] for log in logs_of(cluster.nodes, "created")] == [(0, 2)] * 3
+    assert [log[:2] for log in logs_of(cluster.nodes, "stamped")] == [(0, 1)] * 3
+    assert "correct its clock" not in right.stderr()
+
+
 def test_leaders_fail_over_between_nodes_whose_clocks_leap(cluster: Cluster):
     for node in cluster.nodes:
         make_adjustable(node)

@@ -168,7 +168,9 @@ impl Failover {
     /// Takes a heartbeat. [`Failover::supervise`] has to follow.
     pub(crate) fn heartbeat(
         &mut self,
-        Now { mono: now, wall_ms }: Now,
+        Now {
+            mono: now, wall_ms, ..
+        }: Now,
         image: &MetadataImage,
         heartbeat: &Heartbeat,
     ) -> Vec<MetadataRecord> {
@@ -242,7 +244,9 @@ impl Failover {
     /// Fences the brokers that are dead, sets sick ones aside, and elects leaders. `gone` has the nodes whose connections have ended.
     pub(crate) fn supervise(
         &mut self,
-        Now { mono: now, wall_ms }: Now,
+        Now {
+            mono: now, wall_ms, ..
+        }: Now,
         image: &MetadataImage,
         gone: &BTreeMap<NodeId, Cause>,
         restarts: &Restarts,
@@ -253,7 +257,7 @@ impl Failover {
             draft.set_fenced(node_id, Some(cause));
             self.needs_review = true;
         }
-        self.set_aside(Now { mono: now, wall_ms }, &mut draft);
+        self.set_aside(Now::new(now, wall_ms), &mut draft);
         let topics = std::mem::take(&mut self.topics_to_review);
         let reviews_all = std::mem::take(&mut self.needs_review);
         if reviews_all || !topics.is_empty() {

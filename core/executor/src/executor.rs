@@ -191,10 +191,7 @@ mod tests {
             early.await;
         });
         for (at, is_done, deadline) in [(0, false, Some(Mono(5))), (5, true, None)] {
-            executor.run(Now {
-                mono: Mono(at),
-                wall_ms: 0,
-            });
+            executor.run(Now::new(Mono(at), 0));
             assert_eq!((main.is_done(), executor.deadline()), (is_done, deadline));
         }
     }

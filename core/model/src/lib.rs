@@ -41,4 +41,4 @@ pub use offset::Offset;
 pub use pattern::Pattern;
 pub use principal::Principal;
 pub use share_summary::ShareSummary;
-pub use time::{ClusterTime, Mono, Now};
+pub use time::{ClusterTime, Mono, Now, TimeRange};

@@ -214,6 +214,7 @@ mod chosen {
         CutOffLeaderWrites: "a leader whose lease is over goes on taking records",
         HungLeaderKeepsLease: "a broker that can not store metadata goes on naming itself as leader",
         BulkNotTimed: "a write or sync past the journal can hang without making the broker stuck",
+        EarliestClockStamps: "while clocks disagree, the earliest one also checks and stamps records",
         OwnClockTrusted: "a broker goes by its own wall clock, however far that is from the others'",
         LapseNotChecked: "a lease holds again as soon as the controller answers, whatever that has decided meanwhile",
         WaitingFetchCounts: "a Fetch that has waited through a pause shows that its follower is still there",

@@ -52,9 +52,47 @@ pub struct Now {
     pub mono: Mono,
     /// Milliseconds since the Unix epoch; may jump in either direction.
     pub wall_ms: i64,
+    /// How much later it may be. While the clocks of a cluster disagree, `wall_ms` is the earliest of them (rule S6).
+    pub doubt_ms: i64,
 }
 
-/// The time that the nodes of a cluster agree on, as its distance in ms from one node's monotonic clock, which nobody can set.
+impl Now {
+    /// A time that nobody doubts.
+    #[must_use]
+    #[inline]
+    pub const fn new(mono: Mono, wall_ms: i64) -> Self {
+        Self {
+            mono,
+            wall_ms,
+            doubt_ms: 0,
+        }
+    }
+
+    /// The time to stamp with, in ms since 1970. Whichever clock is right, what has this time does not expire early.
+    #[must_use]
+    #[inline]
+    pub const fn latest_ms(self) -> i64 {
+        self.wall_ms.saturating_add(self.doubt_ms)
+    }
+
+    /// The same moment with another earliest time. The latest one stays.
+    #[must_use]
+    pub const fn with_earliest(self, wall_ms: i64) -> Self {
+        Self {
+            mono: self.mono,
+            wall_ms,
+            doubt_ms: self.latest_ms().saturating_sub(wall_ms),
+        }
+    }
+
+    /// The same moment by the latest clock alone.
+    #[must_use]
+    pub const fn by_latest(self) -> Self {
+        Self::new(self.mono, self.latest_ms())
+    }
+}
+
+/// A wall clock of a cluster, as its distance in ms from one node's monotonic clock, which nobody can set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClusterTime(pub i64);
 
@@ -82,16 +120,31 @@ impl ClusterTime {
         self.0.abs_diff(other.0) <= Self::TOLERANCE_MS
     }
 
-    /// The node's own clocks, unless its wall clock is far from this time.
+    /// The node's own wall clock, unless that is far from this time.
+    #[inline]
+    const fn correct_ms(self, own: Now) -> i64 {
+        match self.agrees_with(Self::of(own.mono, own.wall_ms)) {
+            true => own.wall_ms,
+            false => self.at(own.mono),
+        }
+    }
+}
+
+/// The clocks of a cluster between which the true time lies. Where a majority agrees, both are the same.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TimeRange {
+    /// What is old by this clock may be deleted.
+    pub earliest: ClusterTime,
+    /// Records are stamped by this one.
+    pub latest: ClusterTime,
+}
+
+impl TimeRange {
+    /// The time to go by, for a node whose machine has these clocks.
     #[must_use]
     #[inline]
-    pub const fn correct(self, own: Now) -> Now {
-        if self.agrees_with(Self::of(own.mono, own.wall_ms)) {
-            return own;
-        }
-        Now {
-            mono: own.mono,
-            wall_ms: self.at(own.mono),
-        }
+    pub fn correct(self, own: Now) -> Now {
+        let wall_ms = self.earliest.correct_ms(own);
+        Now::new(own.mono, self.latest.correct_ms(own).max(wall_ms)).with_earliest(wall_ms)
     }
 }

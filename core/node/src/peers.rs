@@ -21,7 +21,7 @@ use chronik_controller::{
 use chronik_messages::{
     Greeting, Levels, LinkId, Message, Order, Peer, PeerTicket, PeersInput, QuorumInput, Sign,
 };
-use chronik_model::{ClusterTime, Level, Mono, NodeId, Now, mutant};
+use chronik_model::{Level, Mono, NodeId, Now, TimeRange, mutant};
 
 use clocks::Clocks;
 use envelope::{
@@ -42,8 +42,8 @@ pub enum PeersOutput {
     Close(LinkId, String),
     /// For another machine.
     Message(Message),
-    /// From now on, [`ClusterTime::correct`] the clocks of every other machine by this time (rule S6).
-    Time(ClusterTime),
+    /// From now on, [`TimeRange::correct`] the clocks of every other machine by this time (rule S6).
+    Time(TimeRange),
 }
 
 /// Which nodes there are, and which cluster they belong to.

@@ -158,7 +158,7 @@ impl Maintenance {
                 .into_btree();
             let committed = |slot| compacted.get(&slot).copied();
             out.warnings.extend(leap);
-            let now = Now { wall_ms, ..now };
+            let now = now.with_earliest(wall_ms);
             let settings = compaction_settings(replicas);
             self.compaction =
                 settings.and_then(|settings| replicas.store.compact(now, &settings, &committed));
@@ -246,7 +246,7 @@ impl Maintenance {
         let mut shortened = Vec::new();
         let (wall_ms, leapt) = self.clock.read(now);
         out.warnings.extend(leapt);
-        let trusted = Now { wall_ms, ..now };
+        let trusted = now.with_earliest(wall_ms);
         let expiration = replicas
             .try_view()
             .map_or(i64::MAX, |view| view.broker.producer_id_expiration_ms);

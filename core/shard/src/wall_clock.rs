@@ -71,10 +71,10 @@ mod tests {
         let mut clock = WallClock::default();
         // Minutes since the start, how far the wall clock is off, and whether that is believed.
         let mut check = |minute: i64, off_ms: i64, believed, told| {
-            let now = Now {
-                mono: Mono(0).plus_ms(minute * MINUTE_MS),
-                wall_ms: minute * MINUTE_MS + off_ms,
-            };
+            let now = Now::new(
+                Mono(0).plus_ms(minute * MINUTE_MS),
+                minute * MINUTE_MS + off_ms,
+            );
             let (wall_ms, line) = clock.read(now);
             assert_eq!(wall_ms == now.wall_ms, believed, "minute {minute}");
             assert!(wall_ms <= now.wall_ms && line.is_some() == told, "{line:?}");

@@ -21,10 +21,7 @@ struct World {
 }
 
 fn at(ms: i64) -> Now {
-    Now {
-        mono: Mono(0).plus_ms(ms),
-        wall_ms: ms,
-    }
+    Now::new(Mono(0).plus_ms(ms), ms)
 }
 
 impl World {

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use chronik_model::{ClusterTime, Mono, Now};
+use chronik_model::{ClusterTime, Mono, Now, TimeRange};
 
 const NO_CLUSTER_TIME: i64 = i64::MIN;
 
@@ -11,8 +11,8 @@ const NO_CLUSTER_TIME: i64 = i64::MIN;
 #[derive(Debug, Clone, Copy)]
 pub struct Clock {
     start: Instant,
-    /// A [`ClusterTime`], which all copies of a node's clock share.
-    cluster_time: Option<&'static AtomicI64>,
+    /// The ends of a [`TimeRange`], which all copies of a node's clock share.
+    cluster_time: Option<&'static [AtomicI64; 2]>,
 }
 
 impl Clock {
@@ -26,8 +26,9 @@ impl Clock {
 
     /// The same for a node, which has one for as long as its process lives. It can [`Clock::follow`] its cluster.
     pub fn of_node() -> Self {
+        let ends = [NO_CLUSTER_TIME; 2].map(AtomicI64::new);
         Self {
-            cluster_time: Some(Box::leak(Box::new(AtomicI64::new(NO_CLUSTER_TIME)))),
+            cluster_time: Some(Box::leak(Box::new(ends))),
             ..Self::start()
         }
     }
@@ -52,9 +53,10 @@ impl Clock {
 
     #[inline]
     fn correct(&self, own: Now) -> Now {
-        match self.cluster_time.map(|it| it.load(Ordering::Relaxed)) {
-            None | Some(NO_CLUSTER_TIME) => own,
-            Some(time) => ClusterTime(time).correct(own),
+        let read = |end: &AtomicI64| ClusterTime(end.load(Ordering::Acquire));
+        match self.cluster_time.map(|ends| ends.each_ref().map(read)) {
+            None | Some([ClusterTime(NO_CLUSTER_TIME), _]) => own,
+            Some([earliest, latest]) => TimeRange { earliest, latest }.correct(own),
         }
     }
 
@@ -62,9 +64,11 @@ impl Clock {
     ///
     /// # Panics
     /// It is no clock [of a node](Clock::of_node).
-    pub fn follow(&self, time: ClusterTime) {
-        let shared = self.cluster_time.expect("only a node has a cluster");
-        shared.store(time.0, Ordering::Relaxed);
+    pub fn follow(&self, time: TimeRange) {
+        let [earliest, latest] = self.cluster_time.expect("only a node has a cluster");
+        // Readers go the other way, so one that finds the first end finds the second too.
+        latest.store(time.latest.0, Ordering::Release);
+        earliest.store(time.earliest.0, Ordering::Release);
     }
 
     /// Both clocks, as the machine has them.
@@ -73,9 +77,9 @@ impl Clock {
         let wall = SystemTime::now()
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
-        Now {
-            mono: self.mono(),
-            wall_ms: i64::try_from(wall.as_millis()).unwrap_or(i64::MAX),
-        }
+        Now::new(
+            self.mono(),
+            i64::try_from(wall.as_millis()).unwrap_or(i64::MAX),
+        )
     }
 }

@@ -31,12 +31,12 @@ impl Clocks {
     pub fn read(&self, at: Mono) -> Now {
         let mono = self.local(at);
         let passed = i64::try_from(mono.0 / 1_000_000).unwrap_or(i64::MAX);
-        Now {
+        Now::new(
             mono,
-            wall_ms: WALL_START_MS
+            WALL_START_MS
                 .saturating_add(passed)
                 .saturating_add(self.leapt_ms),
-        }
+        )
     }
 
     /// The first point of true time at which the monotonic clock shows `local` or more.

@@ -34,7 +34,7 @@ impl Bucket {
         loop {
             let mono = Mono(0) + system::since(began);
             let wall_ms = now_ms();
-            if let Some(result) = job.step(Now { mono, wall_ms }, input, &mut out) {
+            if let Some(result) = job.step(Now::new(mono, wall_ms), input, &mut out) {
                 return result;
             }
             input = if let Some(request) = out.objects.pop() {

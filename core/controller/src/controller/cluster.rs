@@ -125,10 +125,7 @@ impl Controller {
     }
 
     pub(super) const fn clocks(&self) -> Now {
-        Now {
-            mono: self.now,
-            wall_ms: self.wall_ms,
-        }
+        Now::new(self.now, self.wall_ms)
     }
 
     /// Failover and the image that it decides on, while this node is the active controller of a cluster.

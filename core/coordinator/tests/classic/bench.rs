@@ -362,10 +362,10 @@ impl Bench {
 
 /// A point in time, in ns since the start.
 pub(crate) fn at(nanos: u64) -> Now {
-    Now {
-        mono: Mono(nanos),
-        wall_ms: START_MS + i64::try_from(nanos / 1_000_000).expect("a short test"),
-    }
+    Now::new(
+        Mono(nanos),
+        START_MS + i64::try_from(nanos / 1_000_000).expect("a short test"),
+    )
 }
 
 /// ConsumerProtocolSubscription, version 0.

@@ -104,10 +104,7 @@ impl World {
             coordinator: GroupCoordinator::new(config.clone(), 7),
             config,
             topics: TestTopics::default(),
-            now: Now {
-                mono: chronik_model::Mono(1_000_000_000),
-                wall_ms: 1_700_000_000_000,
-            },
+            now: Now::new(chronik_model::Mono(1_000_000_000), 1_700_000_000_000),
             log: Vec::new(),
             written_ms: Vec::new(),
             late: BTreeMap::new(),

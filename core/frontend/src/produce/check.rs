@@ -119,7 +119,8 @@ fn rules(config: &TopicConfig, now: Now, version: i16) -> ProduceRules {
         TimestampType::CreateTime => TimestampRule::CreateTime {
             now_ms: now.wall_ms,
             before_max_ms: config.message_timestamp_before_max_ms,
-            after_max_ms: config.message_timestamp_after_max_ms,
+            // A timestamp that is right by any clock in question is taken (rule S6).
+            after_max_ms: (config.message_timestamp_after_max_ms).saturating_add(now.doubt_ms),
         },
     };
     ProduceRules {
@@ -195,10 +196,7 @@ mod tests {
 
     use super::*;
 
-    const NOW: Now = Now {
-        mono: Mono(0),
-        wall_ms: 10_000,
-    };
+    const NOW: Now = Now::new(Mono(0), 10_000);
 
     /// Sarama before version 1.45.1 stated no time, and KafkaJS states the largest that its user gave.
     #[test]

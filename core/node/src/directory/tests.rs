@@ -25,10 +25,7 @@ impl Story {
 
     /// What the machine wants after an input, a word for each message.
     fn tell(&mut self, input: DirectoryInput) -> String {
-        let now = Now {
-            mono: self.mono,
-            wall_ms: 0,
-        };
+        let now = Now::new(self.mono, 0);
         let mut out = Vec::new();
         self.directory.step(now, input, &mut out);
         let words: Vec<String> = out.iter().map(word).collect();

@@ -1,13 +1,13 @@
 //! The wall clocks of the other nodes, and the time of the cluster that follows from them (rule S6).
 //!
 //! A leader deletes for all replicas by its own clock, and stamps records by it. So a node whose clock is far from the
-//! others' goes by theirs.
+//! others' goes by theirs. Where nobody knows which clock is right, the earliest deletes and the latest stamps.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_messages::Severity;
-use chronik_model::{ClusterTime, Mono, NodeId, Now, mutant};
+use chronik_model::{ClusterTime, Mono, NodeId, Now, TimeRange, mutant};
 
 /// The time is told anew when it is off by this much, so that it does not follow each delay of the network.
 const STEP_MS: u64 = 2_000;
@@ -34,9 +34,19 @@ pub(super) struct Clocks {
     /// Of the last majority that agreed.
     agreed: Option<ClusterTime>,
     /// What the host was told last.
-    told: Option<ClusterTime>,
-    /// The operator was told that this node's clock is wrong.
-    has_warned: bool,
+    told: Option<TimeRange>,
+    /// What the operator was told last.
+    verdict: Verdict,
+}
+
+/// What is known of this node's clock.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+enum Verdict {
+    #[default]
+    Right,
+    Wrong,
+    /// It differs from others, and no majority agrees.
+    Undecided,
 }
 
 /// The last [`Reading`] of a node.
@@ -77,7 +87,7 @@ impl Clocks {
     }
 
     /// The time to go by, if it has changed. `nodes` counts the cluster.
-    pub(super) fn review(&mut self, now: Now, nodes: usize) -> Option<ClusterTime> {
+    pub(super) fn review(&mut self, now: Now, nodes: usize) -> Option<TimeRange> {
         self.others
             .retain(|_, it| now.mono.since(it.at) < VALID_FOR);
         if self.others.is_empty() || mutant!(OwnClockTrusted) {
@@ -94,36 +104,61 @@ impl Clocks {
                 .filter_map(|it| it.agreed)
                 .min_by_key(|it| it.0)
         };
-        // Where nobody knows which clock is right, the earliest one expires the fewest records.
-        let earliest = || all().min_by_key(|it| (it.at(now.mono) < EARLIEST_PLAUSIBLE_MS, it.0));
-        let time = self.agreed.or_else(of_others).or_else(earliest)?;
-        let is_news = self
-            .told
-            .is_none_or(|told| told.0.abs_diff(time.0) > STEP_MS);
-        is_news.then(|| *self.told.insert(time))
+        let (earliest, latest) = match self.agreed.or_else(of_others) {
+            Some(time) => (time, time),
+            None => (
+                all().min_by_key(|it| (it.at(now.mono) < EARLIEST_PLAUSIBLE_MS, it.0))?,
+                all().max_by_key(|it| it.0)?,
+            ),
+        };
+        let latest = if mutant!(EarliestClockStamps) {
+            earliest
+        } else {
+            latest
+        };
+        let is_far = |one: ClusterTime, other: ClusterTime| one.0.abs_diff(other.0) > STEP_MS;
+        let is_news = (self.told)
+            .is_none_or(|told| is_far(told.earliest, earliest) || is_far(told.latest, latest));
+        is_news.then(|| *self.told.insert(TimeRange { earliest, latest }))
     }
 
-    /// A line for the operator, if this node's clock has left the time of the cluster, or is back.
+    /// A line for the operator, if this node's clock has left the time of the cluster, is in doubt, or is back.
     pub(super) fn news(&mut self, now: Now) -> Option<(Severity, String)> {
-        let ahead_ms = now.wall_ms.saturating_sub(self.told?.correct(now).wall_ms);
-        if std::mem::replace(&mut self.has_warned, ahead_ms != 0) == (ahead_ms != 0) {
+        let told = self.told?;
+        let corrected = told.correct(now);
+        let ahead_ms = now.wall_ms.saturating_sub(corrected.wall_ms);
+        let verdict = match ahead_ms {
+            _ if !told.earliest.agrees_with(told.latest) => Verdict::Undecided,
+            0 => Verdict::Right,
+            _ => Verdict::Wrong,
+        };
+        if std::mem::replace(&mut self.verdict, verdict) == verdict {
             return None;
         }
-        let side = match ahead_ms {
-            0 => {
-                return Some((
-                    Severity::Info,
-                    "this node's clock agrees with the others again".into(),
-                ));
+        Some(match verdict {
+            Verdict::Right => (
+                Severity::Info,
+                "this node's clock agrees with the others again".into(),
+            ),
+            Verdict::Wrong => {
+                let side = if ahead_ms > 0 { "ahead of" } else { "behind" };
+                let line = format!(
+                    "this node's clock is {} s {side} the other nodes. It goes by their time for retention, expiry and timestamps: correct its clock, and run NTP on every node",
+                    ahead_ms.unsigned_abs() / 1_000
+                );
+                (Severity::Warning, line)
             }
-            1.. => "ahead of",
-            ..0 => "behind",
-        };
-        let line = format!(
-            "this node's clock is {} s {side} the other nodes. It goes by their time for retention, expiry and timestamps: correct its clock, and run NTP on every node",
-            ahead_ms.unsigned_abs() / 1_000
-        );
-        Some((Severity::Warning, line))
+            Verdict::Undecided => {
+                let own = ClusterTime::of(now.mono, now.wall_ms);
+                let apart = |(id, it): (&NodeId, &Heard)| (it.own.0.abs_diff(own.0), id.0);
+                let (apart_ms, node) = self.others.iter().map(apart).max()?;
+                let line = format!(
+                    "the clocks of this node and of node {node} differ by {} s, and no majority says which is right. Meanwhile records expire by the earlier one, and get their time from the later one: check both, and run NTP on every node",
+                    apart_ms / 1_000
+                );
+                (Severity::Warning, line)
+            }
+        })
     }
 }
 
@@ -146,7 +181,7 @@ mod tests {
             clocks.hear(mono, mono, NodeId(id), reading);
         }
         let wall_ms = time(own);
-        let now = Now { mono, wall_ms };
+        let now = Now::new(mono, wall_ms);
         clocks.review(now, 3);
         (clocks.told.unwrap().correct(now).wall_ms - wall_ms) / DAY_MS
     }
@@ -162,6 +197,33 @@ mod tests {
         assert_eq!(check(0, &[(-30, Some(0))]), 0);
         assert_eq!(check(-30, &[(0, Some(0))]), 30);
     }
+
+    #[test]
+    fn s6_without_a_majority_the_latest_clock_stamps_and_nobody_is_blamed() {
+        for (own, other) in [(0, -3), (-3, 0)] {
+            let mut clocks = Clocks::default();
+            review(&mut clocks, 0, own, &[(other, None)]);
+            let now = Now::new(Mono(0), own * DAY_MS);
+            let times = |clocks: &Clocks| {
+                let now = clocks.told.unwrap().correct(now);
+                [now.wall_ms, now.latest_ms()].map(|ms| ms / DAY_MS)
+            };
+            assert_eq!(times(&clocks), [-3, 0]);
+            let line = clocks.news(now).unwrap().1;
+            assert!(line.starts_with("the clocks of this node and of node 2 differ by 259200 s"));
+            assert_eq!(clocks.news(now), None);
+
+            review(&mut clocks, 0, own, &[(other, None), (0, None)]);
+            assert_eq!(times(&clocks), [0, 0]);
+            let is_blamed = clocks.news(now).unwrap().1.contains("correct its clock");
+            assert_eq!(is_blamed, own != 0);
+        }
+    }
+
+    chronik_model::killed_by!(
+        EarliestClockStamps,
+        s6_without_a_majority_the_latest_clock_stamps_and_nobody_is_blamed
+    );
 
     #[test]
     fn s6_a_clock_that_was_reset_is_not_the_earliest() {

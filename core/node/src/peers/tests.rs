@@ -36,10 +36,7 @@ fn peers(node_id: NodeId, cluster_id: &str) -> Peers {
 }
 
 fn step(peers: &mut Peers, at_ms: i64, input: PeersInput) -> Vec<PeersOutput> {
-    let now = Now {
-        mono: Mono(0).plus_ms(at_ms),
-        wall_ms: 0,
-    };
+    let now = Now::new(Mono(0).plus_ms(at_ms), 0);
     let mut out = Vec::new();
     peers.step(now, input, &mut out);
     out

@@ -61,6 +61,7 @@ impl Compactions {
                 let map_bytes = asked.min(cx.shared.config.upload_bytes / 2);
                 let map_bytes = usize::try_from(map_bytes).unwrap_or(usize::MAX);
                 let kept_ms = cx.view.topic_config(partition.topic_id).delete_retention_ms;
+                let kept_ms = kept_ms.saturating_add(cx.now.doubt_ms);
                 let seed = cx.shared.rng.next_u64();
                 *pass = Some(Pass::new(dirty, map_bytes, seed, wall_ms, kept_ms));
                 Ok(Reply::Done)

@@ -43,7 +43,7 @@ pub(super) fn append_records<R>(
             append_batch(replicas, slot, leader_epoch, full)?;
         }
         let (key, value) = (Some(&*record.key), record.value.as_deref());
-        let appended = builder.append(now.wall_ms, key, value, &[]);
+        let appended = builder.append(now.latest_ms(), key, value, &[]);
         appended.map_err(|error| format!("a record is too large: {error}"))?;
     }
     append_batch(replicas, slot, leader_epoch, builder)

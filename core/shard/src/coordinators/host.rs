@@ -110,7 +110,7 @@ impl<C: Kind> Host<C> {
                     subject,
                 });
                 let handle = |machine: &mut C, topics: &dyn Topics, outcome: &mut Outcome<_>| {
-                    machine.handle(now, topics, waiter, request, outcome);
+                    machine.handle(now.by_latest(), topics, waiter, request, outcome);
                     if let Some(barrier) = barrier {
                         outcome.emit(&Arc::default(), barrier);
                     }
@@ -184,7 +184,7 @@ impl<C: Kind> Host<C> {
             return C::put_off(self, slot, cx);
         }
         let tick = |machine: &mut C, topics: &dyn Topics, outcome: &mut _| {
-            machine.tick(now, topics, outcome);
+            machine.tick(now.by_latest(), topics, outcome);
         };
         self.step(now, slot, &Permissions::default(), tick, cx);
         // No request follows whose turn could end: records that go past the journal would wait for one.
@@ -201,7 +201,7 @@ impl<C: Kind> Host<C> {
         cx: &mut Context<'_>,
     ) {
         let view = Arc::clone(cx.replicas.view());
-        // State expires by the clock that records expire by, and is stamped by the real one.
+        // State expires by the clock that records expire by, and is stamped by the latest one (rule S6).
         let (expiry_ms, leap) = cx.clock.read(now);
         cx.out.warnings.extend(leap);
         let mut outcome = Outcome::default();

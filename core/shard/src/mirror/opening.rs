@@ -69,7 +69,7 @@ impl Replicas {
         });
         let leader_epoch = self.led(slot).replica.leader_epoch();
         for marker in markers.collect::<Vec<_>>() {
-            let appended = (self.store).append_marker(slot, &marker, leader_epoch, now.wall_ms);
+            let appended = (self.store).append_marker(slot, &marker, leader_epoch, now.latest_ms());
             appended.expect("the marker has the epochs that the log knows");
         }
     }

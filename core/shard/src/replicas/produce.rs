@@ -200,7 +200,7 @@ impl Replicas {
         let log = self.held_log(slot);
         let append_time_ms = part
             .append_time
-            .then(|| log.next_append_time_ms(now.wall_ms));
+            .then(|| log.next_append_time_ms(now.latest_ms()));
         let append = LogAppend {
             header: &part.header,
             batch: &part.batch,

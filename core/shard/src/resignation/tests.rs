@@ -47,7 +47,7 @@ impl Leader {
     fn step(&mut self, at_ms: i64, input: ShardInput) -> Vec<ErrorCode> {
         let mut out = ShardOutputs::default();
         let (mono, wall_ms) = (Mono(0).plus_ms(at_ms), 0);
-        self.shard.step(Now { mono, wall_ms }, input, &mut out);
+        self.shard.step(Now::new(mono, wall_ms), input, &mut out);
         let codes = out.replies.iter().filter_map(|reply| {
             if let ShardReply::Produced { result, .. } = reply {
                 Some(result.err().unwrap_or(OK))

@@ -337,7 +337,7 @@ fn compose(
         partition: key.partition.partition,
         copies_record: config.copies_record,
         target: view.topic_config(leader.partition.topic_id),
-        now_ms: now.wall_ms,
+        now_ms: now.latest_ms(),
     };
     let dead: Vec<_> = loaded.machine.dead_letters().collect();
     let batches = batches_of(&pieces).into_iter().map(|it| it.2);

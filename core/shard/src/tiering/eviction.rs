@@ -61,7 +61,7 @@ impl Tiering {
         // This only dates the segments without timestamps, and those with one in the future.
         cx.replicas
             .store
-            .retain(slot, Now { wall_ms, ..cx.now }, end);
+            .retain(slot, cx.now.with_earliest(wall_ms), end);
         let Some(heads) = cx.replicas.heads(partition).copied() else {
             return;
         };

@@ -248,7 +248,7 @@ impl CaughtUp {
         let store = &mut replicas.store;
         store.end_run();
         for marker in markers {
-            let appended = store.append_marker(slot, &marker, epoch, now.wall_ms);
+            let appended = store.append_marker(slot, &marker, epoch, now.latest_ms());
             appended.expect("the marker has the epochs that the log knows");
         }
         store.end_run();

@@ -132,7 +132,7 @@ impl Replicas {
         self.store.end_run();
         let offset = self
             .store
-            .append_marker(slot, marker, leader_epoch, now.wall_ms)
+            .append_marker(slot, marker, leader_epoch, now.latest_ms())
             .map_err(|error| error_code::of_marker(&error))?;
         // Under protocol 2 the log tells a late copy by its epoch.
         if let Some(newest) = marker_try.filter(|_| marker.transaction_version < 2) {

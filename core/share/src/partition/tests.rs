@@ -57,7 +57,7 @@ impl Story {
 
     fn write(&self) -> StateWrite {
         let (mono, wall_ms) = (self.now, 0);
-        (self.machine).write(Now { mono, wall_ms }, StateEpoch(0), LeaderEpoch(0))
+        (self.machine).write(Now::new(mono, wall_ms), StateEpoch(0), LeaderEpoch(0))
     }
 
     fn confirm(&mut self) {

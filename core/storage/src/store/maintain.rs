@@ -265,7 +265,7 @@ impl LogStore {
             return;
         }
         for segment in &mut log.segments {
-            segment.note_seen(now.wall_ms);
+            segment.note_seen(now.latest_ms());
         }
         let retention = log.config.retention();
         if !retention.deletes {

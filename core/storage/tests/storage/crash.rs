@@ -115,10 +115,7 @@ fn change(shell: &mut Shell, model: &mut Model, rng: &mut Rng, id: u64) {
             shell.counts.add("resets", 1);
         }
         12..14 => {
-            let now = Now {
-                mono: Mono(0),
-                wall_ms: 2000,
-            };
+            let now = Now::new(Mono(0), 2000);
             shell.store.retain(slot, now, Offset(i64::MAX));
             log.start.1 = start.max(shell.store.log(slot).unwrap().log_start.0);
         }

@@ -284,10 +284,7 @@ impl Shell {
     pub(crate) fn compact(&mut self, wall_ms: i64, map_bytes: usize) {
         // Late enough for whatever was put off.
         self.clock = self.clock.plus_ms(3_600_000);
-        let now = Now {
-            mono: self.clock,
-            wall_ms,
-        };
+        let now = Now::new(self.clock, wall_ms);
         let settings = CompactionSettings {
             map_bytes,
             ..CompactionSettings::default()

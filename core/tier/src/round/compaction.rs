@@ -211,7 +211,7 @@ impl Turn<'_> {
         if is_changed {
             let batches = joined(parts);
             let block_bytes = self.facts.settings.limits.block_bytes;
-            let survey = Survey::of(&batches.bytes, block_bytes, self.facts.wall_ms);
+            let survey = Survey::of(&batches.bytes, block_bytes, self.io.now().latest_ms());
             let mut survey = survey.map_err(|why| {
                 Failure::Host(format!("compaction from offset {}: {why}", span.first))
             })?;

@@ -165,7 +165,11 @@ impl Turn<'_> {
         if batches.bytes.is_empty() {
             return Ok(None);
         }
-        let survey = Survey::of(&batches.bytes, limits.block_bytes, self.facts.wall_ms);
+        let survey = Survey::of(
+            &batches.bytes,
+            limits.block_bytes,
+            self.io.now().latest_ms(),
+        );
         let mut survey = survey.map_err(wrong)?;
         // Only the log start may lie inside a batch.
         let overlaps = survey.span.first < from && from != head.start;

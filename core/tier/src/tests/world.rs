@@ -135,10 +135,10 @@ impl World {
     }
 
     pub(super) fn time(&self) -> Now {
-        Now {
-            mono: self.now,
-            wall_ms: 1_000_000 + i64::try_from(self.now.0 / 1_000_000).unwrap(),
-        }
+        Now::new(
+            self.now,
+            1_000_000 + i64::try_from(self.now.0 / 1_000_000).unwrap(),
+        )
     }
 
     pub(super) fn below(&mut self, bound: usize) -> usize {

@@ -59,10 +59,7 @@ impl Node {
     #[must_use]
     pub fn now(&self) -> Now {
         let passed = i64::try_from(self.mono.0 / 1_000_000).unwrap_or(0);
-        Now {
-            mono: self.mono,
-            wall_ms: 1_700_000_000_000 + passed,
-        }
+        Now::new(self.mono, 1_700_000_000_000 + passed)
     }
 
     /// A new connection. The first keeps its place for ever; the others use a few places in turn.

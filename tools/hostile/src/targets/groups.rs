@@ -88,10 +88,7 @@ impl Target for Groups {
                 accepted &= coordinator.replay(record, super::samples::NOW_MS).is_ok();
             }
             let mut out = Outcome::default();
-            let now = Now {
-                mono: Mono(1),
-                wall_ms: super::samples::NOW_MS,
-            };
+            let now = Now::new(Mono(1), super::samples::NOW_MS);
             coordinator.loaded(now, &NoTopics);
             let list = ListGroups {
                 states: Vec::new(),
@@ -104,10 +101,7 @@ impl Target for Groups {
                 GroupRequest::List(list),
                 &mut out,
             );
-            let later = Now {
-                mono: now.mono.plus_ms(1_000_000),
-                wall_ms: now.wall_ms + 1_000_000,
-            };
+            let later = Now::new(now.mono.plus_ms(1_000_000), now.wall_ms + 1_000_000);
             coordinator.tick(later, &NoTopics, &mut out);
             if out.replies.is_empty() {
                 return Err("groups can not be listed".to_owned());

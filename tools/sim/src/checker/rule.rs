@@ -143,7 +143,7 @@ pub enum Rule {
     Stuck,
     /// Every request is answered: none waits for memory that only another waiting one could give back.
     Unanswered,
-    /// No broker leads with a wall clock that is days ahead of the others'.
+    /// No leader deletes by a clock that is days ahead, or checks and stamps by one that is days behind.
     WrongClock,
     /// No machine panics, and no assertion of theirs fails.
     Panicked,
@@ -556,7 +556,7 @@ impl Rule {
             ),
             Self::WrongClock => (
                 "wrong clock",
-                "No broker leads with a wall clock that is days ahead of the others'.",
+                "No leader deletes by a clock that is days ahead, or checks and stamps by one that is days behind.",
             ),
             Self::Panicked => (
                 "panic",

@@ -115,7 +115,7 @@ impl Actor for Scripted {
         }
         process.connections.borrow_mut().step(now, &input);
         let wall_ms = WALL_START_MS + (now.0 / MS).cast_signed();
-        process.executor.run(Now { mono: now, wall_ms });
+        process.executor.run(Now::new(now, wall_ms));
         let connections = &mut *process.connections.borrow_mut();
         if self.is_done() {
             connections.close(|_, _| true);

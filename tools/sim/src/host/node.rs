@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_memory::Memory;
-use chronik_model::{ClusterTime, Mono, Now};
+use chronik_model::{Mono, Now, TimeRange};
 use chronik_node::{
     ClusterView, Directory, DirectoryInput, DirectoryWrite, FetchSessions, FrameLimits, Frontend,
     FrontendConfig, FrontendId, FrontendInput, Identity, Message, Peers, PeersInput, Quorum,
@@ -78,7 +78,7 @@ pub(super) struct Node {
     pub(super) memory_news: MemoryNews,
     pub(super) standstill: Option<Standstill>,
     /// What [`Peers`] has last said of the cluster's time.
-    pub(super) time: Option<ClusterTime>,
+    pub(super) time: Option<TimeRange>,
     pub(super) journal: Journal,
     pub(super) pool: Pool,
     pub(super) volume: Option<Volume>,

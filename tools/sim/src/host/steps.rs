@@ -18,7 +18,7 @@ use crate::clock::WALL_START_MS;
 use crate::world::{Note, QuorumStep, ShardStep, Stage};
 
 /// More than leaps and drift add up to, and less than the default retention.
-const FAR_AHEAD_MS: i64 = 5 * 86_400_000;
+const FAR_OFF_MS: i64 = 5 * 86_400_000;
 
 impl Node {
     pub(super) fn step_quorum(&mut self, stage: &mut Stage, moment: &Moment, input: QuorumInput) {
@@ -158,9 +158,9 @@ impl Node {
             wall_ms: moment.now.wall_ms,
             new_view: new_view.as_deref(),
         });
-        let is_far_ahead = moment.now.wall_ms - WALL_START_MS
-            > stage.now.0.cast_signed() / 1_000_000 + FAR_AHEAD_MS;
-        if is_far_ahead
+        let true_ms = WALL_START_MS + stage.now.0.cast_signed() / 1_000_000;
+        let (earliest_ms, latest_ms) = (moment.now.wall_ms, moment.now.latest_ms());
+        if !(earliest_ms - FAR_OFF_MS..=latest_ms + FAR_OFF_MS).contains(&true_ms)
             && stage.has_wrong_clock
             && machine
                 .store()
@@ -168,7 +168,7 @@ impl Node {
                 .any(|it| machine.leader_epoch(it).is_some())
         {
             let what = format!(
-                "broker {} leads with a clock that is days ahead",
+                "broker {} deletes by a clock that is days ahead, or stamps by one that is days behind",
                 moment.broker.0
             );
             stage.judge(Err(Violation::new(Rule::WrongClock, stage.now, what)));

@@ -23,7 +23,7 @@ fn check<const N: usize>(story: [(i64, FrontendInput, &str); N]) {
         if matches!(input, FrontendInput::Tick) {
             assert_eq!(frontend.deadline(), Some(mono));
         }
-        frontend.step(Now { mono, wall_ms: 0 }, input, &mut out);
+        frontend.step(Now::new(mono, 0), input, &mut out);
         let words: Vec<String> = out.iter().map(word).collect();
         assert_eq!(words.join(" "), expected, "at {at_ms} ms");
     }

@@ -27,10 +27,7 @@ impl Host for Reclaims {
 }
 
 fn at(ms: i64) -> Now {
-    Now {
-        mono: Mono(0).plus_ms(ms),
-        wall_ms: 0,
-    }
+    Now::new(Mono(0).plus_ms(ms), 0)
 }
 
 /// A reader that has the beginning of a request.

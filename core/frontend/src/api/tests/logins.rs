@@ -49,7 +49,7 @@ fn guarded() -> Frontend {
 
 fn step(frontend: &mut Frontend, at_ms: i64, input: FrontendInput) -> Vec<FrontendOutput> {
     let (mono, mut out) = (Mono(0).plus_ms(at_ms), Vec::new());
-    frontend.step(Now { mono, wall_ms: 0 }, input, &mut out);
+    frontend.step(Now::new(mono, 0), input, &mut out);
     out
 }
 

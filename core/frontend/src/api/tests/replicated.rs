@@ -56,10 +56,7 @@ pub(super) fn step(
     at_ms: i64,
     input: FrontendInput,
 ) -> Vec<FrontendOutput> {
-    let now = Now {
-        mono: Mono(0).plus_ms(at_ms),
-        wall_ms: at_ms,
-    };
+    let now = Now::new(Mono(0).plus_ms(at_ms), at_ms);
     let mut out = Vec::new();
     frontend.step(now, input, &mut out);
     out

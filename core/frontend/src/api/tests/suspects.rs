@@ -17,10 +17,7 @@ pub(super) const CONNECTION: ConnectionId = ConnectionId {
 
 /// How many replies leave.
 fn replies(frontend: &mut Frontend, at_ms: i64, input: FrontendInput) -> usize {
-    let now = Now {
-        mono: Mono(0).plus_ms(at_ms),
-        wall_ms: 0,
-    };
+    let now = Now::new(Mono(0).plus_ms(at_ms), 0);
     let mut out = Vec::new();
     frontend.step(now, input, &mut out);
     out.iter()
@@ -104,10 +101,7 @@ fn check_listed(cause: Cause, for_ms: i64) {
     let view = FrontendInput::View(Arc::clone(&cluster.view));
     assert_eq!(replies(&mut frontend, 0, view), 2);
     for (at_ms, is_listed) in [(for_ms - 1, true), (for_ms, false)] {
-        let now = Now {
-            mono: Mono(0).plus_ms(at_ms),
-            wall_ms: 0,
-        };
+        let now = Now::new(Mono(0).plus_ms(at_ms), 0);
         let mut out = Vec::new();
         frontend.step(now, metadata(), &mut out);
         assert_eq!(

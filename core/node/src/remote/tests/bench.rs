@@ -215,7 +215,7 @@ impl Bench {
     pub(super) fn time(&self) -> Now {
         let wall_ms = i64::try_from(self.now.0 / 1_000_000).unwrap();
         let mono = self.now;
-        Now { mono, wall_ms }
+        Now::new(mono, wall_ms)
     }
 
     /// Lets so many seconds pass.

@@ -52,7 +52,7 @@ impl Queue {
 
     fn now(&self) -> Now {
         let (mono, wall_ms) = (self.story.now, self.wall_ms);
-        Now { mono, wall_ms }
+        Now::new(mono, wall_ms)
     }
 
     fn end(&self) -> Offset {

@@ -92,7 +92,7 @@ impl Run {
         staying.sort_unstable();
         let rules = Rules {
             now_ms: now.wall_ms,
-            delete_retention_ms: config.delete_retention_ms,
+            delete_retention_ms: config.delete_retention_ms.saturating_add(now.doubt_ms),
             expires: committed.is_on_all_replicas,
             staying,
         };

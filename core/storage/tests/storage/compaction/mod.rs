@@ -259,10 +259,7 @@ fn a_damaged_batch_stops_the_compaction_of_its_log_and_nothing_is_dropped() {
     content[middle] ^= 1;
     story.shell.disk.plant(&file.log_path(), &content);
     let segments = story.log().segments.len();
-    let now = Now {
-        mono: Mono(0),
-        wall_ms: story.wall_ms,
-    };
+    let now = Now::new(Mono(0), story.wall_ms);
     let settings = CompactionSettings::default();
     for _ in 0..100 {
         story
@@ -312,10 +309,7 @@ fn a_compaction_that_fills_the_disk_is_tried_less_and_less_often() {
     let settings = CompactionSettings::default();
     let mut attempts = Vec::new();
     for seconds in 0..1000_u64 {
-        let now = Now {
-            mono: Mono(seconds * 1_000_000_000),
-            wall_ms: story.wall_ms,
-        };
+        let now = Now::new(Mono(seconds * 1_000_000_000), story.wall_ms);
         let visible = |_| Some(Committed::ALL);
         story.shell.store.compact(now, &settings, &visible);
         if story.shell.store.compaction_is_ready() || !story.shell.store.take_requests().is_empty()
@@ -361,10 +355,7 @@ fn bytes_per_second_are_kept_to() {
         bytes_per_second: Some(1000.0),
         ..CompactionSettings::default()
     };
-    let mut now = Now {
-        mono: Mono(0),
-        wall_ms: story.wall_ms,
-    };
+    let mut now = Now::new(Mono(0), story.wall_ms);
     while story.shell.store.compaction_stats().runs == 0 {
         let later = story
             .shell
@@ -484,10 +475,7 @@ fn retention_goes_on_in_a_log_that_does_both() {
     // Of the first segment only its end is left, without a record.
     assert_eq!(story.offsets(), [1, 2, 3]);
     let slot = story.shell.slot_of(story.id).unwrap();
-    let now = Now {
-        mono: Mono(0),
-        wall_ms: 8500,
-    };
+    let now = Now::new(Mono(0), 8500);
     story.shell.store.retain(slot, now, Offset(i64::MAX));
     story.drain();
     assert_eq!(story.log().log_start, Offset(2));

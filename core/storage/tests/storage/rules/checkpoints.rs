@@ -165,10 +165,7 @@ fn expire_everything(story: &mut Story, id: u64) {
         ..story.of(id).config.clone()
     };
     story.shell.store.configure(slot, config);
-    let now = Now {
-        mono: Mono(0),
-        wall_ms: i64::MAX,
-    };
+    let now = Now::new(Mono(0), i64::MAX);
     story.shell.store.retain(slot, now, Offset(i64::MAX));
 }
 

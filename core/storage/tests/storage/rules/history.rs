@@ -213,10 +213,7 @@ fn retain_late(story: &mut Story, id: u64) {
         ..story.of(id).config.clone()
     };
     story.shell.store.configure(slot, config);
-    let now = Now {
-        mono: Mono(0),
-        wall_ms: i64::MAX,
-    };
+    let now = Now::new(Mono(0), i64::MAX);
     story.shell.store.retain(slot, now, Offset(i64::MAX));
 }
 
@@ -246,10 +243,7 @@ fn with_no_bytes_to_keep_all_records_go() {
     story.append(id, 500);
     story.drain();
     let slot = story.shell.slot_of(id).unwrap();
-    let now = Now {
-        mono: Mono(0),
-        wall_ms: 2_000,
-    };
+    let now = Now::new(Mono(0), 2_000);
     for (retention_bytes, log_start) in [(1, 0), (0, 1)] {
         let config = LogConfig {
             retention_bytes: Some(retention_bytes),
@@ -433,10 +427,7 @@ fn a_log_that_is_deleted_while_it_is_written_leaves_nothing_behind() {
     assert_eq!(story.shell.store.unwritten_bytes(), 100 + 70);
     story.shell.store.retain(
         story.shell.slot_of(other).unwrap(),
-        Now {
-            mono: Mono(0),
-            wall_ms: 0,
-        },
+        Now::new(Mono(0), 0),
         Offset(i64::MAX),
     );
     story.crash(Crash::Power);

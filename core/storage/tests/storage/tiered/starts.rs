@@ -226,10 +226,7 @@ fn retention_and_compaction_leave_a_tiered_log_alone() {
             replica.drain().unwrap();
         }
         let compacts = replica.shell.counts.0.contains_key("compactions");
-        let now = Now {
-            mono: Mono(1),
-            wall_ms: 2_000,
-        };
+        let now = Now::new(Mono(1), 2_000);
         replica.shell.store.retain(slot, now, end);
         let deletes = replica.log().log_start > ZERO;
         assert_eq!((compacts, deletes && !compacts), expected);
