@@ -20,11 +20,12 @@ from support.throttle import Throttle
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 
-PATIENT = CALM | {"chronik.slow.node.detection.enable": "false"}
+# A small budget would make the answers small.
+PATIENT = CALM | {"chronik.slow.node.detection.enable": "false", "chronik.memory.bytes": str(1 << 30)}
 LARGE_BATCHES = {"max.message.bytes": "20000000"}
-RATE = 200_000
-# 15 s at that rate. An answer has 10 s to begin.
-LACKING_BYTES = 3_000_000
+RATE = 150_000
+# 16 s at that rate. An answer has 10 s to begin.
+LACKING_BYTES = 2_400_000
 GIVEN_UP = "does not answer: check its process"
 
 

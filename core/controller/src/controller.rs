@@ -65,6 +65,8 @@ pub struct Controller {
     restarts: Restarts,
     /// The highest level that each connected node knows.
     claims: BTreeMap<NodeId, Level>,
+    /// The most replicas that each node has inodes for, if it has named a limit.
+    replica_limits: BTreeMap<NodeId, usize>,
     /// The highest level that all founders know.
     founders_level: Level,
     /// Set while Raft's leader is gone and has no successor.
@@ -117,6 +119,7 @@ pub(crate) struct Context<'a> {
     pub(crate) node_id: NodeId,
     pub(crate) now: Now,
     pub(crate) failover: Option<&'a Failover>,
+    pub(crate) replica_limits: &'a BTreeMap<NodeId, usize>,
 }
 
 /// What a handler decides.
@@ -192,6 +195,7 @@ impl Controller {
             gone: BTreeMap::new(),
             restarts: Restarts::default(),
             claims: BTreeMap::new(),
+            replica_limits: BTreeMap::new(),
             founders_level: Level::NEWEST,
             succession: None,
             predecessor: None,
@@ -233,6 +237,7 @@ impl Controller {
             ControllerInput::Found(founders, level) => self.found(founders, level),
             ControllerInput::Introduced(node, level) => self.introduce(node, level),
             ControllerInput::Claim(node_id, level) => self.note_claim(node_id, level),
+            ControllerInput::ReplicaLimit(limit) => self.note_limit(self.config.node_id, limit),
             ControllerInput::Peer(message) => self.hear_voter(message),
             ControllerInput::Tick => self.consensus.tick(),
         }

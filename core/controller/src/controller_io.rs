@@ -103,6 +103,8 @@ pub enum ControllerInput {
     Introduced(Member, Level),
     /// The highest level that the process of a node knows; `None` once it is not connected.
     Claim(NodeId, Option<Level>),
+    /// The most replicas that this node has inodes for. Other nodes say that in their heartbeats.
+    ReplicaLimit(Option<u32>),
     /// A voter's message.
     Peer(PeerMessage),
     /// Time passes, at a constant rate. Only while

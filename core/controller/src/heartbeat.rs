@@ -44,6 +44,8 @@ pub enum BrokerWish {
     Unfence,
     /// The broker wants others to take over.
     Fence(Cause),
+    /// No change, and at most so many replicas: it has inodes for no more. From level 4 on.
+    StayWithin(u32),
 }
 
 /// News about one partition. Any change of the partition outdates it.
@@ -83,7 +85,10 @@ pub struct LogEnd {
 
 fields! { metadata:
     struct Heartbeat { node_id, broker_epoch, applied, wish, reports, readings with UnlessEmpty }
-    enum BrokerWish { 0 => Stay, 1 => Unfence, 2 => Fence(cause) }
+    enum BrokerWish {
+        0 => Stay, 1 => Unfence, 2 => Fence(cause),
+        3 => StayWithin(replicas) uses Form::Field("replica limit"),
+    }
     struct PartitionReport { partition, partition_epoch, news }
     enum PartitionNews { 0 => Isr(followers), 1 => Log(log), 2 => Damaged }
     struct LogEnd { last_epoch, end, start, is_journaled }

@@ -41,6 +41,7 @@ mod raft_storage;
 mod record;
 mod registry;
 mod replay;
+mod replica_room;
 mod reply_codec;
 mod request;
 mod request_codec;

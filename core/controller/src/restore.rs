@@ -6,8 +6,9 @@ use chronik_model::{ErrorCode, LeaderEpoch, TopicId, fields};
 use crate::codec::metadata;
 use crate::controller::{Context, Outcome};
 use crate::record::MetadataRecord;
+use crate::replica_room::ReplicaRoom;
 use crate::request::{ControllerReply, CreateTopics, RequestError};
-use crate::topics_create::{ReplicaRoom, create_topics};
+use crate::topics_create::create_topics;
 
 /// Leader epochs of a backup lie below this one, so that those of the topic have room to rise.
 const MAX_EPOCH: i32 = i32::MAX / 2;

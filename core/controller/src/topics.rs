@@ -10,13 +10,12 @@ use crate::image::TopicImage;
 use crate::placement::{check_assignment, partition_records, place};
 use crate::record::MetadataRecord;
 use crate::registry;
+use crate::replica_room::ReplicaRoom;
 use crate::request::{
     ControllerReply, CreatePartitions, DeleteTopics, DeletedTopic, NewPartitions, RequestError,
     TopicRef,
 };
-use crate::topics_create::{
-    MAX_PARTITIONS_PER_REQUEST, ReplicaRoom, check_partition_limit, once_each,
-};
+use crate::topics_create::{MAX_PARTITIONS_PER_REQUEST, check_partition_limit, once_each};
 
 /// Deletes what can be deleted; each topic succeeds or fails on its own.
 pub(crate) fn delete_topics(context: &Context<'_>, request: &DeleteTopics) -> Outcome {
@@ -104,12 +103,14 @@ pub(crate) fn create_partitions(
                 .and_then(|()| add_partitions(context, rng, topic, partitions))
         };
         let result = added.and_then(|added| {
-            let known = context.image.topic_by_name(&topic.name);
-            let first = known.and_then(|it| it.partitions.first());
-            room.take(
-                context,
-                added.len() * first.map_or(1, |it| it.target().len()),
-            )?;
+            let added = Vec::from_iter(added);
+            let nodes = added.iter().filter_map(|record| {
+                let MetadataRecord::PartitionCreated(created) = record else {
+                    return None;
+                };
+                Some(&created.state.replicas)
+            });
+            room.take(context, nodes.flatten())?;
             partitions += added.len();
             if !request.validate_only {
                 records.extend(added);

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::rng::Rng;
-use chronik_model::usage::STATE_LIMIT_KEY;
 use chronik_model::{ErrorCode, IntoBTree, NodeId, TopicId, TopicName};
 
 use crate::controller::{Context, Outcome};
@@ -11,6 +10,7 @@ use crate::image::{ConfigMap, MIN_INSYNC_REPLICAS, collision_key};
 use crate::moves::growth::Factors;
 use crate::placement::{check_assignment, open_brokers, partition_records, place};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
+use crate::replica_room::ReplicaRoom;
 use crate::request::{ControllerReply, CreateTopics, CreatedTopic, NewTopic, RequestError};
 
 /// Partitions of one topic, at most.
@@ -74,36 +74,6 @@ pub(crate) fn repeated<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSe
     items.filter(|item| !seen.insert(*item)).into_btree()
 }
 
-/// How many more replicas a request may create.
-pub(crate) struct ReplicaRoom(Option<usize>);
-
-impl ReplicaRoom {
-    /// For mirrors, restores and recoveries, whose topics exist already.
-    pub(crate) const UNLIMITED: Self = Self(Some(usize::MAX));
-    /// What the brokers have memory for. Counting visits every topic, so it waits for the first new replica: each read of
-    /// the schema registry sends a request that creates none.
-    pub(crate) const OF_BROKERS: Self = Self(None);
-
-    pub(crate) fn take(
-        &mut self,
-        context: &Context<'_>,
-        replicas: usize,
-    ) -> Result<(), RequestError> {
-        let left = self.0.get_or_insert_with(|| {
-            let (image, each) = (context.image, context.settings.max_replicas_per_broker);
-            let all = each.map(|it| it.saturating_mul(image.brokers().count()));
-            all.map_or(usize::MAX, |it| it.saturating_sub(image.replica_count()))
-        });
-        *left = left.checked_sub(replicas).ok_or_else(|| {
-            let message = format!(
-                "the brokers have memory for {left} more partition replicas, not for {replicas}: delete topics, add brokers or memory, or raise {STATE_LIMIT_KEY}"
-            );
-            RequestError::new(ErrorCode::PolicyViolation, message)
-        })?;
-        Ok(())
-    }
-}
-
 struct Batch<'a> {
     context: &'a Context<'a>,
     rng: &'a mut Rng,
@@ -138,7 +108,7 @@ impl<'a> Batch<'a> {
         assert!(partitions > 0, "a topic has a partition");
         let replicas = assignments.first().map_or(0, Vec::len);
         if !name.is_internal() {
-            self.room.take(self.context, assignments.len() * replicas)?;
+            self.room.take(self.context, assignments.iter().flatten())?;
         }
         let is_short = may_be_short && replicas < Factors::new(self.context.settings).of(&name);
         self.partitions = self.partitions.saturating_add(partitions);

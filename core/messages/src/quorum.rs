@@ -61,6 +61,8 @@ pub enum QuorumInput {
     },
     /// The highest level that a node knows; `None` once it is not connected.
     Claim(NodeId, Option<Level>),
+    /// The most replicas that this node has inodes for; `None` if they set no limit.
+    ReplicaLimit(Option<u32>),
     /// [`Order::Mark`] was carried out, or failed for this reason.
     Marked(Result<(), String>),
     /// A shard has news of its partitions for the controller.

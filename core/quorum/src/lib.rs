@@ -178,6 +178,7 @@ impl Quorum {
             QuorumInput::Claim(node_id, level) => {
                 self.tell(now, ControllerInput::Claim(node_id, level))
             }
+            QuorumInput::ReplicaLimit(limit) => self.take_replica_limit(now, limit),
             QuorumInput::Marked(result) => self.marked(now, result, out),
             // Damaged metadata may give a lone broker a partition without a leader, or with other replicas.
             QuorumInput::Reports(_)
@@ -438,6 +439,7 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         | QuorumInput::Resigned(..)
         | QuorumInput::Presence { .. }
         | QuorumInput::Claim(..)
+        | QuorumInput::ReplicaLimit(_)
         | QuorumInput::Marked(_)
         | QuorumInput::Reports(_)
         | QuorumInput::Sign(_)

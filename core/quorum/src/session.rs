@@ -23,6 +23,8 @@ pub(super) struct Session {
     /// A thread stands still.
     is_frozen: bool,
     is_stopping: bool,
+    /// The most replicas that this node has inodes for.
+    pub(super) replica_limit: Option<u32>,
     /// The controller that got the last heartbeat, and its term.
     greeted: Option<(NodeId, u64)>,
     /// When the next heartbeat leaves; `None` for at once.
@@ -97,13 +99,15 @@ impl Session {
         self.due = Some(self.repeat_at);
         let unsent = std::mem::take(&mut self.unsent).into_iter();
         let unsent = unsent.filter_map(|partition| self.reports.get(&partition));
+        let is_known = chronik_model::Form::Field("replica limit").level() <= view.image.level();
+        let limit = self.replica_limit.filter(|_| is_known);
         Some(Heartbeat {
             node_id: view.node_id,
             broker_epoch,
             applied: view.image.offset(),
             wish: match self.leaving() {
                 Some(cause) => BrokerWish::Fence(cause),
-                None if view.is_live() => BrokerWish::Stay,
+                None if view.is_live() => limit.map_or(BrokerWish::Stay, BrokerWish::StayWithin),
                 None => BrokerWish::Unfence,
             },
             reports: unsent

@@ -66,6 +66,14 @@ impl Quorum {
         self.tell(now, ControllerInput::Heartbeat(heartbeat));
     }
 
+    pub(super) fn take_replica_limit(&mut self, now: Now, limit: Option<u32>) {
+        if let Some(member) = &mut self.member {
+            member.session.replica_limit = limit;
+            member.session.hurry();
+        }
+        self.tell(now, ControllerInput::ReplicaLimit(limit));
+    }
+
     /// Only a controller can set a node aside, so a silent one is replaced sooner than Raft would (rule Q6).
     pub(super) fn doubt_controller(&mut self, now: Now, controller: NodeId) {
         if self.member().session.observer.gives_up_on(controller) {

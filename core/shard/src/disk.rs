@@ -133,7 +133,7 @@ impl Shard {
         }
         match (was_out_of_space, self.replicas.store.is_out_of_space()) {
             (false, true) => out.warnings.push(
-                "no space left for a segment: produce is refused, reads and deletes go on"
+                "no space or inode left for a segment: produce is refused, reads and deletes go on"
                     .to_owned(),
             ),
             (true, false) => out

@@ -367,6 +367,13 @@ fn machine(id: Node, vitals: Vitals) -> impl Iterator<Item = Finding> {
             "Stop the node, copy the directory to a disk with `cp -a`, and start it there.",
         )
     }))
+    .chain(vitals.lacks_inodes.then(|| {
+        Finding::warning(
+            "disk",
+            format!("the disk of node {id} has too few free inodes, so it counts as full"),
+            "Delete topics or other files there, or lower retention.ms. A higher segment.bytes and segment.ms make fewer files.",
+        )
+    }))
     .chain(certificates(id, vitals))
     .chain(issuers(id, vitals))
 }

@@ -205,6 +205,9 @@ pub struct Vitals {
     pub disk_bytes: u64,
     /// What is left of it.
     pub disk_free_bytes: u64,
+    /// It has too few free inodes, and counts as full.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lacks_inodes: bool,
     /// Files and sockets that are open.
     pub open_files: u64,
     /// How many may be.

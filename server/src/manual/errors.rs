@@ -47,7 +47,7 @@ const SUBJECTS: [(&str, &[Row]); 3] = [
     ("Ports and resources", &[
         ("E0107", 69, "A port for clients or for other nodes can not be opened.", "Stop what listens there, or choose another port. The message names the flag or key."),
         ("E0108", 69, "The port for metrics, search, the schema registry, REST or the catalog can not be opened.", "Stop what listens there, or choose another with `--metrics-port`, `--search-port`, `--registry-port`, `--rest-port` or `--catalog-port`."),
-        ("E0124", 75, "The disk is full, or no more files can be opened. Nothing is damaged.", "Free space or raise the limit, and start again. Delete nothing in the data directory."),
+        ("E0124", 75, "The disk is out of space or inodes, or no more files can be opened. Nothing is damaged.", "Free space or inodes, or raise the limit, and start again. Delete nothing in the data directory."),
         ("E0126", 78, "The limit of open files is too low. The message names the minimum.", "Raise it with `ulimit -n`, systemd's `LimitNOFILE=` or Docker's `--ulimit nofile=`."),
     ]),
     ("Damaged or missing files", &[

@@ -242,6 +242,12 @@ impl Hub {
         self.loops.get().map_or(&[], Vec::as_slice)
     }
 
+    /// The replicas of this node, as they were last counted.
+    pub(crate) fn replica_count(&self) -> u64 {
+        let kind = chronik_model::usage::StateKind::Partitions;
+        lock(&self.state).of(kind).count as u64
+    }
+
     /// Gives every event loop work. Otherwise one that never returns from its wait for sockets would look idle.
     pub(crate) fn probe_loops(&self) {
         for handle in self.loops() {

@@ -25,6 +25,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use chronik_disk::filesystem::free_bytes;
+use chronik_disk::inodes::Inodes;
 use chronik_disk::journal_files::JournalFiles;
 use chronik_disk::journal_writers::JournalWriters;
 use chronik_disk::pacing;
@@ -428,12 +429,20 @@ impl Journal {
             (free, unpromised) = self.free_space().unwrap_or((free, unpromised));
         }
         self.spare.grow(unpromised);
-        let full = unpromised < self.spare.reserve_bytes();
+        let lacks_bytes = unpromised < self.spare.reserve_bytes();
+        let short = Inodes::of(&self.data_dir).filter(|it| it.are_short(replicas));
+        let full = lacks_bytes || short.is_some();
         if full == self.disk_full {
             return;
         }
         self.disk_full = full;
-        if full {
+        if let Some(inodes) = short.filter(|_| !lacks_bytes) {
+            log!(
+                ERROR,
+                free_inodes = inodes.free(),
+                "disk almost out of inodes: produce is refused, reads and deletes go on"
+            );
+        } else if full {
             log!(
                 ERROR,
                 free_bytes = free,

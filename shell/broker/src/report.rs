@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use chronik_disk::filesystem::{free_bytes, total_bytes};
+use chronik_disk::inodes::Inodes;
 use chronik_metrics::JournalCounters;
 use chronik_model::{Mono, NodeId};
 use chronik_runtime::freeze;
@@ -127,6 +128,8 @@ impl Reporter {
                 keyless_issuers: self.hub.logins.keys.count(|it| it.is_empty),
                 disk_bytes: total_bytes(&self.data_dir).unwrap_or(0),
                 disk_free_bytes: free_bytes(&self.data_dir).unwrap_or(0),
+                lacks_inodes: Inodes::of(&self.data_dir)
+                    .is_some_and(|it| it.are_short(self.hub.replica_count())),
                 ..chronik_metrics::vitals(&self.journal)
             };
             self.vitals = (now + VITALS_AGE, vitals);

@@ -4,6 +4,7 @@ mod cluster;
 mod directory;
 mod groups;
 mod health;
+mod inodes;
 mod lags;
 mod listeners;
 mod logins;

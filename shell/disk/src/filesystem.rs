@@ -30,6 +30,9 @@ const RING_SHARE: u64 = 20;
 const TMPFS: u32 = 0x0102_1994;
 const RAMFS: u32 = 0x8584_58f6;
 const OVERLAYFS: u32 = 0x794c_7630;
+const EXT4: u32 = 0xef53;
+const XFS: u32 = 0x5846_5342;
+const F2FS: u32 = 0xf2f5_2010;
 const BTRFS: u32 = 0x9123_683e;
 const BCACHEFS: u32 = 0xca45_1a4e;
 const ZFS: u32 = 0x2fc1_2fc1;
@@ -134,6 +137,11 @@ fn magic(data_dir: &Path) -> io::Result<u32> {
     // Type and sign of the field differ between machines, the numbers have 32 bits on all.
     let [a, b, c, d, ..] = f_type.to_le_bytes();
     Ok(u32::from_le_bytes([a, b, c, d]))
+}
+
+/// Whether its file system is known to give true numbers of inodes. Network and virtual ones may make them up.
+pub(super) fn counts_inodes(data_dir: &Path) -> bool {
+    matches!(magic(data_dir), Ok(EXT4 | XFS | F2FS | TMPFS | OVERLAYFS))
 }
 
 /// Whether the type of its file system says that the directory does not survive a power cut.

@@ -6,6 +6,7 @@ pub mod durability;
 pub mod file_io;
 pub(crate) mod file_table;
 pub mod filesystem;
+pub mod inodes;
 pub mod journal_files;
 pub mod journal_writers;
 mod lease;

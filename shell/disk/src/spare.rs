@@ -18,6 +18,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 use super::durability::is_given_up;
 use super::file_io::sync_directory;
 use super::filesystem::{free_bytes, open_with_flags, total_bytes};
+use super::inodes::Inodes;
 
 /// The least of [`Spare::reserve_bytes`].
 pub const FREE_SPACE_RESERVE_BYTES: u64 = 64 * MIB;
@@ -91,7 +92,10 @@ impl Spare {
         let enough = self
             .journal_bytes
             .saturating_add(self.reserve_bytes().max(self.held_bytes));
-        if self.held_bytes == 0 || free_bytes(&self.data_dir).is_ok_and(|free| free >= enough) {
+        let has_room = free_bytes(&self.data_dir).is_ok_and(|free| free >= enough)
+            // The checkpoint needs the file's inode.
+            && !Inodes::of(&self.data_dir).is_some_and(|it| it.are_short(0));
+        if self.held_bytes == 0 || has_room {
             return;
         }
         let removed = fs::remove_file(self.data_dir.join(SPARE_FILE));

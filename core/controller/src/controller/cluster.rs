@@ -6,7 +6,7 @@ use super::Controller;
 use crate::cause::Cause;
 use crate::controller_io::ControllerOutput;
 use crate::failover::Failover;
-use crate::heartbeat::Heartbeat;
+use crate::heartbeat::{BrokerWish, Heartbeat};
 use crate::image::MetadataImage;
 use crate::members::{Member, Roles};
 use crate::moves::growth::Factors;
@@ -68,6 +68,13 @@ impl Controller {
 
     pub(super) fn heartbeat(&mut self, heartbeat: &Heartbeat, out: &mut Vec<ControllerOutput>) {
         let now = self.clocks();
+        match heartbeat.wish {
+            // Below level 4 a heartbeat has no limit, but this node knows its own.
+            _ if heartbeat.node_id == self.config.node_id => {}
+            BrokerWish::StayWithin(replicas) => self.note_limit(heartbeat.node_id, Some(replicas)),
+            BrokerWish::Stay => self.note_limit(heartbeat.node_id, None),
+            BrokerWish::Unfence | BrokerWish::Fence(_) => {}
+        }
         if let Some((failover, image)) = self.failover() {
             let records = failover.heartbeat(now, image, heartbeat);
             self.propose_all(&records, out);
@@ -89,6 +96,13 @@ impl Controller {
             merged.reports.dedup_by_key(|it| it.partition);
             self.early_heartbeats.insert(heartbeat.node_id, merged);
         }
+    }
+
+    pub(super) fn note_limit(&mut self, node_id: NodeId, replicas: Option<u32>) {
+        match replicas {
+            Some(replicas) => self.replica_limits.insert(node_id, replicas as usize),
+            None => self.replica_limits.remove(&node_id),
+        };
     }
 
     pub(super) fn supervise(&mut self, out: &mut Vec<ControllerOutput>) {

@@ -11,8 +11,8 @@ use crate::logins::requests::LoginRequest;
 use crate::members::unregister::unregister;
 use crate::moves::requests::{elect_leaders, reassign};
 use crate::record::{MetadataRecord, encode_batch};
+use crate::replica_room::ReplicaRoom;
 use crate::request::{ControllerReply, ControllerRequest};
-use crate::topics_create::ReplicaRoom;
 use crate::{brokers, configs, producer_ids, topics, topics_create};
 
 /// Requests that may wait at once, before and after they are proposed.
@@ -63,6 +63,23 @@ impl Controller {
         }
     }
 
+    /// The reply to a registration or a raise that the members of the quorum do not allow.
+    fn refusal_by_members(
+        &mut self,
+        request: &ControllerRequest,
+        out: &mut Vec<ControllerOutput>,
+    ) -> Option<ControllerReply> {
+        if let ControllerRequest::RegisterBroker(request) = request {
+            let error = self.make_room_for(request, out).err()?;
+            return Some(ControllerReply::RegisterBroker(Err(error)));
+        }
+        let ControllerRequest::RaiseLevel(request) = request else {
+            return None;
+        };
+        let error = self.objection_to(request.level)?;
+        Some(ControllerReply::Partitions(vec![Err(error)]))
+    }
+
     /// Computes and proposes the records of a request. Its reply waits for everything it was
     /// decided on, also when it changes nothing.
     pub(super) fn decide(
@@ -77,15 +94,8 @@ impl Controller {
             reply,
             offset: applied,
         };
-        if let ControllerRequest::RegisterBroker(request) = request
-            && let Err(error) = self.make_room_for(request, out)
-        {
-            return out.push(refused(ControllerReply::RegisterBroker(Err(error))));
-        }
-        if let ControllerRequest::RaiseLevel(request) = request
-            && let Some(error) = self.objection_to(request.level)
-        {
-            return out.push(refused(ControllerReply::Partitions(vec![Err(error)])));
+        if let Some(reply) = self.refusal_by_members(request, out) {
+            return out.push(refused(reply));
         }
         let Some(active) = &mut self.active else {
             return self.reply_not_controller(ticket, out);
@@ -100,6 +110,7 @@ impl Controller {
             node_id: self.config.node_id,
             now,
             failover: active.failover.as_ref(),
+            replica_limits: &self.replica_limits,
         };
         let next_offset = offset_of(self.consensus.last_index()).next();
         let Outcome { records, reply } = handle(&context, &mut active.rng, request, next_offset);

@@ -92,7 +92,7 @@ impl Sessions {
             applied: heartbeat.applied,
             leaving: match heartbeat.wish {
                 BrokerWish::Fence(cause) => Some(cause),
-                BrokerWish::Unfence | BrokerWish::Stay => None,
+                BrokerWish::Unfence | BrokerWish::Stay | BrokerWish::StayWithin(_) => None,
             },
         };
         self.sessions.insert(heartbeat.node_id, session);

@@ -172,6 +172,28 @@ fn validation_changes_nothing() {
 }
 
 #[test]
+fn a_node_gets_no_more_replicas_than_it_has_inodes_for() {
+    let mut node = Node::with_brokers(config(1), 3);
+    node.step(crate::ControllerInput::ReplicaLimit(Some(5)));
+    let mut check = |request, expected: [bool; 2]| {
+        let reply = text(&node.ask(request));
+        let found = ["partitions, 3 replicas", "has inodes for 2 more"];
+        assert_eq!(found.map(|it| reply.contains(it)), expected, "{reply}");
+    };
+    check(create(vec![topic("a", 3, 3), topic("b", 3, 3)]), [true; 2]);
+    let more = ControllerRequest::CreatePartitions(CreatePartitions {
+        topics: vec![NewPartitions {
+            name: "a".into(),
+            new_total: 6,
+            assignments: None,
+        }],
+        validate_only: false,
+    });
+    check(more, [false, true]);
+    check(create(vec![topic("b", 2, 3)]), [true, false]);
+}
+
+#[test]
 fn leaders_and_followers_spread_over_the_brokers() {
     let mut node = Node::with_brokers(config(1), 3);
     node.ask(create(vec![topic("a", 9, 2)]));

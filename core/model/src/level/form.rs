@@ -50,7 +50,7 @@ impl Form<'_> {
         const FOUR: Option<Level> = Some(Level::FOUR);
         match self {
             // Level 4, which is not released.
-            Self::Field("continued offset") => FOUR,
+            Self::Field("continued offset" | "replica limit") => FOUR,
 
             // Level 3, which is released.
             Self::Field("clock") => THREE,
@@ -204,6 +204,7 @@ mod tests {
         "lag",
         "longest transaction",
         "readings",
+        "replica limit",
         "restored id",
         "subscription",
         "tiered mirror",

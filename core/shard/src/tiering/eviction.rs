@@ -3,7 +3,7 @@
 use chronik_messages::{Leadership, Message, TierNews};
 use chronik_model::config::TopicTiering;
 use chronik_model::tier::{Heads, Piece};
-use chronik_model::{Now, Offset, TopicPartition, mutant};
+use chronik_model::{Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::PartitionLog;
 use chronik_tier::replica::{Eviction, Space};

@@ -29,6 +29,7 @@ const CLUSTER: &[Row<World>] = &[
     (|it| it.layout.elections.push(unclean()), Warning, "replicas", "unclean election", "may be lost"),
     (|it| it.layout.nodes.entry(3).or_default().set_aside = Some(SetAside::default()), Problem, "nodes", "node 3", "Stop no other node"),
     (|it| it.node(3).frozen.push(Frozen { thread: "disk-1".into(), seconds: 11, vital: false }), Problem, "nodes", "thread disk-1", "restart the node"),
+    (|it| it.node(3).vitals.lacks_inodes = true, Warning, "disk", "too few free inodes", "fewer files"),
     (|it| it.node(3).vitals.volatile_disk = true, Warning, "disk", "a power cut loses", "to a disk"),
     (|it| it.node(3).shards.disk_full = true, Problem, "disk", "is full", "retention"),
     (|it| it.node(3).shards.disk_hangs = true, Problem, "nodes", "disk of node 3 does not answer", "Check the node's disk"),

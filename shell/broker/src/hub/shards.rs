@@ -171,7 +171,8 @@ impl Hub {
         };
         let mut queued = Vec::with_capacity(requests.len());
         let written_bytes = written_bytes(&requests);
-        self.journal.segments_grow(written_bytes);
+        self.journal
+            .segments_grow(written_bytes + new_files(&requests) * FILE_BYTES);
         self.services.note_writes(written_bytes);
         for request in requests {
             if matches!(request.op, DiskOp::Write { urgent: true, .. }) {
@@ -212,4 +213,12 @@ fn written_bytes(requests: &[DiskRequest]) -> u64 {
         }
     });
     written.flatten().map(|buffer| buffer.len() as u64).sum()
+}
+
+/// A new segment brings the next look at the disk as much nearer as so many bytes, because inodes may run out first.
+const FILE_BYTES: u64 = 512 << 10;
+
+fn new_files(requests: &[DiskRequest]) -> u64 {
+    let is_first = |it: &&DiskRequest| matches!(it.op, DiskOp::Write { position: 0, .. });
+    requests.iter().filter(is_first).count() as u64
 }

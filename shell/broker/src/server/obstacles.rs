@@ -1,7 +1,9 @@
 //! Status and advice for a data directory that can not be started from. Only damage is a reason to give data up.
 
 use std::fmt::Display;
+use std::path::Path;
 
+use chronik_disk::inodes::Inodes;
 use chronik_node::{Obstacle, StartError};
 use chronik_storage::disk::DiskError;
 
@@ -41,9 +43,18 @@ pub(super) fn later_version(what: &dyn Display) -> Failure {
     Failure::new(Failure::LATER_VERSION, message)
 }
 
+/// The system has one error for a lack of bytes and of inodes. This says if it is the latter.
+pub(super) fn name_inodes(mut failure: Failure, data_dir: &Path) -> Failure {
+    let short = Inodes::of(data_dir).filter(|it| it.are_short(0));
+    if failure.status == Failure::SHORTAGE && short.is_some() {
+        failure.message += " The disk has run out of inodes, as `df -i` shows.";
+    }
+    failure
+}
+
 fn shortage(what: &dyn Display) -> Failure {
     let message = format!(
-        "E0124 {what}. Nothing is damaged or lost: keep the data directory as it is. Free space on its disk, or open files if those have run out, and start again."
+        "E0124 {what}. Nothing is damaged or lost: keep the data directory as it is. Free space or inodes on its disk, or open files if those have run out, and start again."
     );
     Failure::new(Failure::SHORTAGE, message)
 }

@@ -27,6 +27,7 @@ use chronik_storage::journal::ring::RING_DIRECTORY;
 use chronik_storage::store::StoreLimits;
 
 use super::directory::{DataDirectory, adopt_cluster_id};
+use super::inodes::InodeWatch;
 use super::listeners::{self, Sockets};
 use super::open_files::OpenFiles;
 use super::ports::own_files;
@@ -113,6 +114,7 @@ impl Startup<'_> {
             drop(lock);
             return Ok(None);
         }
+        InodeWatch::new(config.data_dir.clone()).look(&hub);
         // No client meets the stores of the start where live settings name others.
         renewal::renew(&hub.tls);
         listeners::open(config, self.sockets.listeners.iter().map(|it| &it.1))?;
@@ -156,7 +158,8 @@ fn start_remote(
 fn start_monitors(hub: Arc<Hub>, config: &ServerConfig) -> Result<(), Failure> {
     let counter = StateCounter::new(Arc::clone(&hub), config.limits.state_bytes);
     let (looks, activity) = std::sync::mpsc::sync_channel(1);
-    spawn("memory", move || counter.run(&activity))?;
+    let inodes = InodeWatch::new(config.data_dir.clone());
+    spawn("memory", move || counter.run(&activity, inodes))?;
     spawn("freeze", move || health::detect_freezes(&hub, &looks)).map(drop)
 }
 
@@ -196,7 +199,8 @@ fn recover(
         Ok((started, files))
     });
     spare.take_back();
-    recovered.map(|(started, files)| (started, files, spare))
+    let (started, files) = recovered.map_err(|it| obstacles::name_inodes(it, &config.data_dir))?;
+    Ok((started, files, spare))
 }
 
 fn start_tls(hub: &Arc<Hub>, stores: Loaded) -> Result<(), Failure> {

@@ -12,6 +12,7 @@ use chronik_runtime::log;
 use chronik_runtime::sync::lock;
 use chronik_status::{Level, StateReport};
 
+use super::inodes::InodeWatch;
 use crate::allocator::release_free_memory;
 use crate::hub::Hub;
 
@@ -45,8 +46,8 @@ impl StateCounter {
         }
     }
 
-    /// Counts again whenever `activity` says that the server has worked.
-    pub(super) fn run(mut self, activity: &Receiver<()>) {
+    /// Counts again whenever `activity` says that the server has worked. It looks at the `inodes` whenever it wakes.
+    pub(super) fn run(mut self, activity: &Receiver<()>, mut inodes: InodeWatch) {
         let (mut idle_time, mut last_bytes) = (FIRST_IDLE_TIME, 0);
         let mut forgotten_after = None;
         loop {
@@ -68,6 +69,7 @@ impl StateCounter {
             let bytes = usage.total_bytes();
             let growth = bytes.saturating_sub(std::mem::replace(&mut last_bytes, bytes));
             *lock(&self.hub.state) = usage;
+            inodes.look(&self.hub);
             self.warn(reports);
             if let Some(idle_time) = forgotten_after.take() {
                 self.warn_of_forgetting(idle_time);
@@ -84,6 +86,7 @@ impl StateCounter {
                     RecvTimeoutError::Timeout => release_free_memory(),
                     RecvTimeoutError::Disconnected => return,
                 }
+                inodes.look(&self.hub);
             }
         }
     }
