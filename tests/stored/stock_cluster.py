@@ -161,7 +161,9 @@ def store(folder: Path) -> None:
             fill(root)
             (folder / "cluster.json").write_text(json.dumps(facts(), indent=1, sort_keys=True))
         names = [f"n{n}{end}" for n in IDS for end in ("", ".properties")]
-        subprocess.run(["tar", "cSJf", folder / "cluster.tar.xz", "-C", root, "backup", *names], check=True)
+        # With this dictionary, the second and third replica take almost no room.
+        pack = ["tar", "-I", "xz --lzma2=dict=64MiB", "-cSf", folder / "cluster.tar.xz"]
+        subprocess.run([*pack, "-C", root, "backup", *names], check=True)
 
 
 def _is_in_sync() -> bool:
