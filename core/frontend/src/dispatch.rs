@@ -114,10 +114,14 @@ impl Frontend {
             ))
         };
         if forwards {
+            let ticket = self.connections.next_ticket(id);
             let forwarded = self.lend(now, out, |cx, _, forwarding| {
                 forwarding.request(cx, id, frame, &request, row.answerer)
             });
             if forwarded.map_err(failed)? {
+                if row.key == ApiKey::Produce {
+                    self.count_forwarded(now.mono, ticket, frame.len());
+                }
                 return Ok(());
             }
         }

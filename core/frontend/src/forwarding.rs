@@ -16,6 +16,7 @@ use std::fmt;
 
 use bytes::Bytes;
 use chronik_controller::PeerAddress;
+use chronik_memory::InFlight;
 use chronik_messages::{ClusterView, ConnectionId, ReplyPieces, Ticket, TunnelId};
 use chronik_model::{Mono, NodeId, Now};
 use chronik_protocol::ApiKey;
@@ -91,6 +92,8 @@ struct Forwarded {
     is_complete: bool,
     manner: Manner,
     merge: Merge,
+    /// What a Produce takes of its connection's window.
+    in_flight: Option<InFlight>,
 }
 
 impl fmt::Debug for Forwarded {
@@ -155,6 +158,13 @@ impl Forwarding {
         Ok(true)
     }
 
+    /// Keeps bytes in flight until a forwarded Produce is answered. One with `acks=0` has no deadline to miss.
+    pub(super) fn keep_in_flight(&mut self, ticket: Ticket, bytes: InFlight) {
+        if let Some(request) = self.requests.get_mut(&ticket) {
+            request.in_flight = Some(bytes);
+        }
+    }
+
     /// Sends the frames of a plan, and takes a slot for the reply if there is one.
     fn forward(
         &mut self,
@@ -206,6 +216,7 @@ impl Forwarding {
             answers: Vec::new(),
             manner: plan.manner,
             merge: plan.merge,
+            in_flight: None,
         };
         self.timers.arm(request.deadline, ticket);
         self.requests.insert(ticket, request);
@@ -345,6 +356,8 @@ impl Forwarding {
         let request = self.take(ticket).expect("a request ends once");
         if !request.is_complete {
             cx.observations.push(Observation::ForwardingFailed);
+        } else if let Some(bytes) = request.in_flight {
+            bytes.finish();
         }
         let mut reply = (request.merge)(request.answers);
         if cx.throttles.is_on

@@ -151,7 +151,9 @@ impl Frontend {
         slot: ProduceSlot,
         out: &mut Vec<FrontendOutput>,
     ) -> Result<(), CloseReason> {
-        self.count_in_flight(ticket.connection, &slot, out);
+        if slot.waiting > 0 {
+            self.count_handed_on(ticket, &slot, out);
+        }
         if !slot.arrival.is_answered() {
             self.observations.push(slot.arrival.done(now));
             self.count_refused(slot.refused(), out);

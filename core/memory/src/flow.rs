@@ -45,8 +45,8 @@ pub struct Flow {
 pub struct InFlight {
     counts: Arc<FlowCounts>,
     bytes: u64,
-    /// The number of the node's period in which they came.
-    period: u64,
+    /// The number of the node's period in which they came; `None` if they are forwarded.
+    period: Option<u64>,
     is_finished: bool,
 }
 
@@ -101,18 +101,19 @@ impl Flow {
         }
     }
 
-    /// Counts batches that have come.
+    /// Counts batches that have come. Those that are forwarded count for the node where their tunnel ends: two nodes that
+    /// forward to each other would otherwise fill both windows, and take nothing from their tunnels.
     #[must_use]
-    pub fn take(&self, now: Mono, bytes: u64) -> InFlight {
+    pub fn take(&self, now: Mono, bytes: u64, is_forwarded: bool) -> InFlight {
         assert!(bytes > 0, "a connection would count twice");
         let mut node = self.counts.memory.flow.lock();
         node.pass_time(now);
-        node.in_flight_bytes[0] += bytes;
+        node.in_flight_bytes[0] += if is_forwarded { 0 } else { bytes };
         node.connections += u64::from(self.counts.in_flight_bytes.fetch_add(bytes, Relaxed) == 0);
         InFlight {
             counts: Arc::clone(&self.counts),
             bytes,
-            period: node.period,
+            period: (!is_forwarded).then_some(node.period),
             is_finished: false,
         }
     }
@@ -151,15 +152,16 @@ impl Drop for InFlight {
     fn drop(&mut self) {
         let (counts, bytes) = (&*self.counts, self.bytes);
         let mut node = counts.memory.flow.lock();
-        let age = usize::try_from(node.period - self.period).unwrap_or(usize::MAX);
-        if let Some(counted) = node.in_flight_bytes.get_mut(age) {
-            *counted -= bytes;
+        let finished_bytes = if self.is_finished { bytes } else { 0 };
+        if let Some(period) = self.period {
+            let age = usize::try_from(node.period - period).unwrap_or(usize::MAX);
+            if let Some(counted) = node.in_flight_bytes.get_mut(age) {
+                *counted -= bytes;
+            }
+            node.finished_bytes += finished_bytes;
         }
         node.connections -= u64::from(counts.in_flight_bytes.fetch_sub(bytes, Relaxed) == bytes);
-        if self.is_finished {
-            node.finished_bytes += bytes;
-            counts.finished_bytes.fetch_add(bytes, Relaxed);
-        }
+        counts.finished_bytes.fetch_add(finished_bytes, Relaxed);
         let was_waiting = counts.is_waiting.swap(false, Relaxed);
         drop(node);
         if was_waiting {

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_memory::{COUNTED_BYTES, Flow};
-use chronik_messages::{ConnectionId, ShardId, ShardRequest};
+use chronik_memory::{COUNTED_BYTES, Flow, InFlight};
+use chronik_messages::{ConnectionId, ShardId, ShardRequest, Ticket};
 use chronik_model::Mono;
 
-use super::slot::{PartResult, ProduceSlot};
+use super::slot::{Part, PartResult, ProduceSlot};
 use crate::connection::Connection;
 use crate::{Frontend, FrontendOutput};
 
@@ -35,46 +35,65 @@ impl Inflow {
 }
 
 impl Frontend {
-    /// Counts the batches of a request that were handed on.
+    /// Counts the batches of a request that were handed on. One partition stands for all that the connection has sent since
+    /// the last count, and those of a request take turns at that.
     #[inline]
-    pub(super) fn count_in_flight(
+    pub(super) fn count_handed_on(
         &mut self,
-        id: ConnectionId,
+        ticket: Ticket,
         slot: &ProduceSlot,
         out: &mut Vec<FrontendOutput>,
     ) {
-        let inflow = &mut self.connections.of_request(id).inflow;
-        inflow.uncounted_bytes += slot.arrival.bytes + u64::from(slot.waiting) * BATCH_BYTES;
-        if inflow.uncounted_bytes >= COUNTED_BYTES && slot.waiting > 0 {
-            self.put_in_flight(id, slot, out);
+        let bytes = slot.arrival.bytes + u64::from(slot.waiting) * BATCH_BYTES;
+        let Some((in_flight, counts)) =
+            self.count(slot.arrival.at, ticket.connection, bytes, false)
+        else {
+            return;
+        };
+        let parts = slot.parts.as_slice().iter();
+        let mut waiting = parts.filter(|part| matches!(part.result, PartResult::Waiting));
+        let chosen = waiting.nth(counts % slot.waiting as usize);
+        let partition = chosen.and_then(Part::partition);
+        let partition = partition.expect("a batch that was handed on has a partition");
+        let shard = ShardId::of(partition, self.env.config.shard_count);
+        let request = ShardRequest::InFlight(partition, in_flight);
+        out.push(FrontendOutput::Shard(shard, request));
+    }
+
+    /// Counts a Produce request that was forwarded.
+    pub(crate) fn count_forwarded(&mut self, now: Mono, ticket: Ticket, request_bytes: usize) {
+        if let Some((in_flight, _)) = self.count(now, ticket.connection, request_bytes as u64, true)
+        {
+            self.forwarding.keep_in_flight(ticket, in_flight);
         }
     }
 
-    /// One partition stands for all that the connection has sent since the last time. Those of a request take turns at that.
-    fn put_in_flight(
+    /// Once a connection has sent enough, returns those bytes, and how often that has happened.
+    #[inline]
+    fn count(
         &mut self,
+        now: Mono,
         id: ConnectionId,
-        slot: &ProduceSlot,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        let (now, env) = (slot.arrival.at, &self.env);
-        let inflow = &mut self.connections.of_request(id).inflow;
-        let parts = slot.parts.as_slice().iter();
-        let mut waiting = parts.filter(|part| matches!(part.result, PartResult::Waiting));
-        let chosen = waiting.nth(inflow.counts % slot.waiting as usize);
-        let partition = chosen.and_then(super::slot::Part::partition);
-        let partition = partition.expect("a batch that was handed on has a partition");
-        inflow.counts = inflow.counts.wrapping_add(1);
-
+        bytes: u64,
+        is_forwarded: bool,
+    ) -> Option<(InFlight, usize)> {
+        let (inflow, env) = (&mut self.connections.of_request(id).inflow, &self.env);
+        inflow.uncounted_bytes += bytes;
+        if inflow.uncounted_bytes < COUNTED_BYTES {
+            return None;
+        }
         let new = || Flow::new(Arc::clone(&env.config.memory), env.waiter());
         let flow = inflow.flow.get_or_insert_with(new);
-        let in_flight = flow.take(now, std::mem::take(&mut inflow.uncounted_bytes));
-        let shard = ShardId::of(partition, env.config.shard_count);
-        let request = ShardRequest::InFlight(partition, in_flight);
-        out.push(FrontendOutput::Shard(shard, request));
+        let in_flight = flow.take(
+            now,
+            std::mem::take(&mut inflow.uncounted_bytes),
+            is_forwarded,
+        );
         if !flow.has_room(now) && inflow.paused_at.replace(now).is_none() {
             self.intake.pause(now, id);
         }
+        inflow.counts = inflow.counts.wrapping_add(1);
+        Some((in_flight, inflow.counts))
     }
 
     /// Lets a paused connection go on if it may. Returns whether it is still paused.

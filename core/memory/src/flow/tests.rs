@@ -89,7 +89,7 @@ impl Node {
         let disk = &mut self.disks[producer.disk];
         let micros = (producer.request_bytes * 1_000).checked_div(disk.bytes_per_ms);
         disk.free_at = disk.free_at.max(now) + Duration::from_micros(micros.unwrap_or(1 << 32));
-        let bytes = producer.flow.take(now, producer.request_bytes);
+        let bytes = producer.flow.take(now, producer.request_bytes, false);
         (disk.queue).push_back((index, bytes, now, disk.free_at.plus_ms(disk.delay_ms)));
         // What the budget holds.
         (disk.queue.len() < 2_000).then_some(())
@@ -163,6 +163,6 @@ fn j31_a_slow_or_silent_follower_delays_only_its_own_producers() {
 fn j31_refused_batches_make_no_window_larger() {
     let memory = Memory::new(4 << 30, 1);
     let (flow, before) = (Flow::new(Arc::clone(&memory), WAITER), memory.window());
-    (0..100).for_each(|_| drop(flow.take(Mono(0), MB)));
+    (0..100).for_each(|_| drop(flow.take(Mono(0), MB, false)));
     assert_eq!(memory.window(), before);
 }

@@ -1,0 +1,61 @@
+"""Other ways to send too much: over many connections, without waiting for followers, and through a forwarding listener."""
+
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from overload.loads import Load, offering
+from support import raw, wire
+from support.clusters import Cluster
+from support.deadline import PATIENCE_S
+from support.harness import HOST
+from support.metrics import scrape
+from support.routes import add_forwarding_listener
+from support.volumes import on_volumes
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.alone, pytest.mark.root]
+
+LARGE_BUDGET = {"chronik.memory.bytes": str(4 << 30)}
+MB_PER_S = 12
+CONNECTIONS = 150
+
+
+def peak_while(is_running: Callable[[], bool], cluster: Cluster, series: str) -> float:
+    peak = 0.0
+    while is_running():
+        peak = max(peak, *(scrape(node)[series] for node in cluster.nodes))
+        time.sleep(0.2)
+    return peak
+
+
+def test_many_connections_wait_in_their_sockets(cluster: Cluster):
+    """All send a megabyte at once, which takes the volumes over ten seconds."""
+    with on_volumes(cluster.nodes, MB_PER_S):
+        cluster.start(LARGE_BUDGET)
+        cluster.create_topic("t", 1)
+        leader, request = cluster.leader("t"), raw.produce_request("t", 0, raw.record_batch(bytes(1_000_000)))
+
+        def send() -> tuple[int, int]:
+            with wire.Connection(leader.port, PATIENCE_S) as connection:
+                return raw.produce_result(connection.exchange(request))
+
+        with ThreadPoolExecutor(CONNECTIONS) as pool:
+            sent = [pool.submit(send) for _ in range(CONNECTIONS)]
+            peak = peak_while(lambda: not all(it.done() for it in sent), cluster, "chronik_memory_used_bytes")
+        assert sorted(it.result() for it in sent) == [(0, offset) for offset in range(CONNECTIONS)]
+        assert peak < 60e6
+
+
+@pytest.mark.parametrize("way", ["acks=1", "forwarded"])
+def test_a_backfill_takes_no_more_memory_than_a_second_of_it(cluster: Cluster, way: str):
+    port = add_forwarding_listener(cluster.nodes[0])
+    with on_volumes(cluster.nodes, MB_PER_S):
+        cluster.start(LARGE_BUDGET)
+        cluster.create_topic("t", 6)
+        bootstrap, config = (f"{HOST}:{port}", []) if way == "forwarded" else (cluster.bootstrap, [way])
+        with offering(bootstrap, Load("t", 50_000, 4_000, 1, config=config)) as running:
+            peak = peak_while(lambda: running.processes[0].poll() is None, cluster, "chronik_memory_used_bytes")
+            running.outcome().assert_stored_once(cluster.bootstrap)
+        assert peak < 60e6
