@@ -192,6 +192,7 @@ impl Frontend {
                     self.shard_reply(now, reply, out);
                 }
             }
+            FrontendInput::Push(id, frame) => self.push(id, frame, out),
             FrontendInput::Controller(ticket, reply, offset) => {
                 assert_eq!(
                     ticket.frontend, self.env.config.id,
@@ -358,9 +359,6 @@ impl Frontend {
                 self.lend(now, out, |cx, shares, forwarding| {
                     shares.session_reply(cx, forwarding, ticket, *reply)
                 });
-            }
-            ShardReply::Push(ticket, number, frame) => {
-                self.push(ticket.connection, number, frame, out)
             }
             ShardReply::FetchReady(ticket) => self.fetch_ready(now, ticket, out),
             ShardReply::Partition { ticket, answer } if self.schemas.awaits(ticket) => {

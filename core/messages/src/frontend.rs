@@ -7,7 +7,7 @@ use chronik_controller::ControllerReply;
 use chronik_model::{NodeId, Offset};
 use chronik_security::sasl::KeySet;
 
-use crate::{Client, ClusterView, ConnectionId, Loggers, ShardReply, Ticket};
+use crate::{Client, ClusterView, ConnectionId, Loggers, ReplyPieces, ShardReply, Ticket};
 #[cfg(doc)]
 use crate::{DirectoryInput, QuorumInput};
 
@@ -22,6 +22,9 @@ pub enum FrontendInput {
     Closed(ConnectionId),
     /// A shard answers, as many at once as one of its steps led to.
     Shard(Vec<ShardReply>),
+    /// A shard's frame for the replication stream on this connection. It answers no request. The host keeps the frames of a
+    /// shard in their order (rule T9).
+    Push(ConnectionId, ReplyPieces),
     /// The controller answers; the answer holds in views of at least this offset.
     Controller(Ticket, ControllerReply, Offset),
     /// Producer ids to hand out; none when there are none to be had.

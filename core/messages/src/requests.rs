@@ -567,9 +567,6 @@ pub enum ShardReply {
         /// The partitions with news.
         parts: Vec<(TopicPartition, FetchedPart)>,
     },
-    /// A frame for the replication stream on this connection. It answers no request. Each shard numbers its frames from 0 on,
-    /// because the replies of steps on different threads may overtake each other.
-    Push(Ticket, (ShardId, u64), ReplyPieces),
     /// A watched fetch can give more now.
     FetchReady(Ticket),
     /// For a member of a share group.
@@ -601,7 +598,6 @@ impl ShardReply {
             | Self::Unanswered { ticket, .. }
             | Self::Fetched { ticket, .. }
             | Self::Fed { ticket, .. }
-            | Self::Push(ticket, ..)
             | Self::FetchReady(ticket)
             | Self::Share { ticket, .. }
             | Self::ShareSession { ticket, .. }

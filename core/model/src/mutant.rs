@@ -158,7 +158,7 @@ mod chosen {
         CatchUpSharesSession: "replicas that catch up are fetched together with those in sync",
         PushIgnoresWindow: "a leader sends a follower more than its window",
         OneLogFillsWindow: "one partition may take all of a stream's window",
-        PushesOvertake: "pushes leave in the order in which threads deliver them",
+        PushesOvertake: "a push may overtake the one before it on its way to the event loop",
         EveryBatchPushedAtOnce: "batches with `acks=1` are pushed while earlier ones are not confirmed",
         FetchKeepsSubscription: "a late Fetch takes a follower's position back, and its stream does not name it again",
         SubscriptionOutlivesEpoch: "a follower's stream goes on in a new leader epoch, without a comparison of the logs",

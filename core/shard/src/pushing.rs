@@ -16,8 +16,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_messages::{
-    ConnectionId, FetchPart, FetchedPart, FrontendId, ReplyPiece, ReplyPieces, ShardId, ShardReply,
-    Ticket,
+    ConnectionId, FetchPart, FetchedPart, FrontendId, FrontendInput, Message, ReplyPiece,
+    ReplyPieces, ShardId, Ticket,
 };
 use chronik_model::{
     BrokerEpoch, ErrorCode, Form, LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition, mutant,
@@ -74,8 +74,6 @@ struct Stream {
     committed: Vec<TopicPartition>,
     /// Leaves at the end of the step.
     push: PushWriter,
-    /// This shard, and the number of its next frame.
-    next_push: (ShardId, u64),
     is_pinged: bool,
 }
 
@@ -176,7 +174,7 @@ impl Pushes {
     }
 
     /// The place of the stream on which a report has come.
-    fn open(&mut self, shard: ShardId, ticket: Ticket, follower: Follower) -> usize {
+    fn open(&mut self, ticket: Ticket, follower: Follower) -> usize {
         let key = |it: Ticket| (it.frontend, it.connection);
         let known = (self.streams.iter()).position(|it| key(it.ticket) == key(ticket));
         known.unwrap_or_else(|| {
@@ -192,7 +190,6 @@ impl Pushes {
                 is_awaited: false,
                 committed: Vec::new(),
                 push: PushWriter::default(),
-                next_push: (shard, 0),
                 is_pinged: false,
             });
             self.streams.len() - 1
@@ -406,9 +403,8 @@ impl Stream {
             1 => ReplyPieces::One(pieces.remove(0)),
             _ => ReplyPieces::Many(pieces.into_iter().map(ReplyPiece::Memory).collect()),
         };
-        out.replies
-            .push(ShardReply::Push(self.ticket, self.next_push, frame));
-        self.next_push.1 += 1;
+        let push = FrontendInput::Push(self.ticket.connection, frame);
+        (out.messages).push(Message::Frontend(self.ticket.frontend, push));
     }
 
     /// Ends a subscription, if there is one, and tells the follower.
@@ -547,7 +543,7 @@ impl Shard {
         if report.is_ping {
             self.note_attendance(now, report.follower, ticket);
         }
-        let place = self.pushes.open(self.config.id, ticket, report.follower);
+        let place = self.pushes.open(ticket, report.follower);
         let stream = &mut self.pushes.streams[place];
         if std::mem::replace(&mut stream.follower, report.follower) != report.follower {
             // Positions hold for one epoch of a broker.

@@ -29,8 +29,13 @@ impl<M> Inbox<M> {
 
     /// Hands messages over, and wakes the thread if it sleeps.
     pub(crate) fn send(&self, messages: impl IntoIterator<Item = M>) {
-        lock(&self.messages).extend(messages);
+        self.queue(messages);
         self.wake();
+    }
+
+    /// Hands messages over. [`Inbox::wake`] has to follow.
+    pub(crate) fn queue(&self, messages: impl IntoIterator<Item = M>) {
+        lock(&self.messages).extend(messages);
     }
 
     /// Has the thread look at what it waits for once more.

@@ -15,7 +15,6 @@ use chronik_protocol::fetch::{FetchPartition, FetchRequest};
 use super::round::Question;
 use super::session::{FINAL, OPEN, TopicKey, Wanted};
 use super::sessions::{Opened, Opener};
-use super::stream::PushOrder;
 use super::{FetchSlot, TOPIC_ID_VERSION};
 use crate::{Frontend, FrontendOutput, Slot};
 
@@ -30,7 +29,6 @@ pub(crate) struct FollowerSession {
     pub(super) shards: BTreeSet<ShardId>,
     /// How many reports have come, if the connection is a replication stream.
     pub(super) reports: u64,
-    pub(super) pushes: PushOrder,
     /// The offsets that were last asked for have been answered with records.
     has_given: bool,
 }

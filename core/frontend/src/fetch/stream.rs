@@ -1,45 +1,13 @@
 //! The replication stream of a follower: its reports go to the shards, and their pushes to the connection. Neither takes a
 //! slot, as neither answers the other (`core/shard/src/pushing.rs`).
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 use chronik_messages::{ConnectionId, ReplyPieces, ShardId, ShardRequest};
-use chronik_model::{Now, mutant};
+use chronik_model::Now;
 use chronik_protocol::ApiKey;
 use chronik_protocol::stream::Report;
 
 use crate::{CloseReason, Frontend, FrontendOutput};
-
-/// Puts the pushes of each shard back into their order. A follower would take a later batch for one after a compacted gap.
-#[derive(Debug, Default)]
-pub(super) struct PushOrder {
-    next: BTreeMap<ShardId, u64>,
-    /// These wait for one that another thread is about to deliver.
-    early: BTreeMap<(ShardId, u64), ReplyPieces>,
-}
-
-impl PushOrder {
-    /// Gives `send` the frames that may leave now.
-    fn add(
-        &mut self,
-        (shard, number): (ShardId, u64),
-        frame: ReplyPieces,
-        mut send: impl FnMut(ReplyPieces),
-    ) {
-        let next = self.next.entry(shard).or_default();
-        if number != *next && !mutant!(PushesOvertake) {
-            self.early.insert((shard, number), frame);
-            return;
-        }
-        let mut due = Some(frame);
-        while let Some(frame) = due {
-            send(frame);
-            *next += 1;
-            due = self.early.remove(&(shard, *next));
-        }
-    }
-}
 
 impl Frontend {
     /// Whether a follower gets pushes on this connection.
@@ -99,46 +67,9 @@ impl Frontend {
     }
 
     /// Sends a shard's push, unless the connection is closed by now.
-    pub(crate) fn push(
-        &mut self,
-        id: ConnectionId,
-        number: (ShardId, u64),
-        frame: ReplyPieces,
-        out: &mut Vec<FrontendOutput>,
-    ) {
-        if let Some(session) = self.connections.get(id).and_then(|it| it.follower.as_mut()) {
-            session
-                .pushes
-                .add(number, frame, |it| out.push(FrontendOutput::Send(id, it)));
+    pub(crate) fn push(&self, id: ConnectionId, frame: ReplyPieces, out: &mut Vec<FrontendOutput>) {
+        if self.is_stream(id) {
+            out.push(FrontendOutput::Send(id, frame));
         }
     }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn t9_the_pushes_of_each_shard_leave_in_their_order() {
-        let (mut order, mut sent) = (PushOrder::default(), Vec::new());
-        for (shard, number, name) in [
-            (0, 1, "b"),
-            (0, 2, "c"),
-            (1, 0, "x"),
-            (0, 0, "a"),
-            (0, 3, "d"),
-        ] {
-            let frame = ReplyPieces::One(Bytes::from_static(name.as_bytes()));
-            order.add((ShardId(shard), number), frame, |it| {
-                sent.extend(it.joined())
-            });
-        }
-        assert_eq!(sent, ["x", "a", "b", "c", "d"]);
-        assert!(order.early.is_empty());
-    }
-
-    chronik_model::killed_by!(
-        PushesOvertake,
-        t9_the_pushes_of_each_shard_leave_in_their_order
-    );
 }

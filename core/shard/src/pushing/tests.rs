@@ -66,8 +66,8 @@ impl Leader {
     fn step(&mut self, input: ShardInput) -> Vec<Entry> {
         let mut out = ShardOutputs::default();
         self.shard.step(self.now, input, &mut out);
-        let frames = out.replies.into_iter().filter_map(|reply| {
-            let ShardReply::Push(_, _, frame) = reply else {
+        let frames = out.messages.into_iter().filter_map(|message| {
+            let Message::Frontend(_, FrontendInput::Push(_, frame)) = message else {
                 return None;
             };
             frame.joined()

@@ -210,7 +210,6 @@ impl Bench {
             ShardReply::Unanswered { .. }
             | ShardReply::Fetched { .. }
             | ShardReply::Fed { .. }
-            | ShardReply::Push(..)
             | ShardReply::Share { .. }
             | ShardReply::ShareSession { .. }
             | ShardReply::FetchReady(_) => panic!("{reply:?}"),

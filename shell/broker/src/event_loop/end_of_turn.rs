@@ -31,6 +31,10 @@ impl EventLoop {
                 demand.wants_commit |= self.hub.wants_commit(index);
             }
         }
+        if self.asked > 0 && self.hub.links().is_some() {
+            // The pushes of these steps leave in this turn.
+            self.take_messages(now);
+        }
         for observation in self.frontend.take_observations() {
             observe(&self.counters, observation);
         }

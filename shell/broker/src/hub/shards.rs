@@ -1,13 +1,15 @@
 //! Steps a shard under its lock, and starts the disk operations that it asks for.
 
 use chronik_model::{LogId, Now};
-use chronik_node::{Message, PeersInput, Shard, ShardInput, ShardOutputs, ShardReply};
+use chronik_node::{
+    FrontendInput, Message, PeersInput, Shard, ShardInput, ShardOutputs, ShardReply,
+};
 use chronik_storage::journal::SealedFrame;
 use chronik_storage::journal::frame::CommittedFrame;
 use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
 
-use super::Hub;
 use super::lock_order::Stepping;
+use super::{Hub, LoopMessage};
 
 /// A disk operation that needs no queue.
 #[derive(Debug)]
@@ -132,17 +134,11 @@ impl Hub {
         then(&mut shard);
         // Before anybody else steps the shard: older wishes must not take the place of newer ones.
         let wants_commit = self.note_wishes(index, &shard);
-        if !outputs.messages.is_empty() && self.links().is_some() {
-            // Nor must older reports, to the controller or to a leader. They are only queued, so no lock nests here.
-            let is_report = |message: &mut Message| {
-                matches!(
-                    message,
-                    Message::Quorum(_) | Message::Peers(PeersInput::Report { .. })
-                )
-            };
-            self.carry(outputs.messages.extract_if(.., is_report));
-        }
+        let pushed_to = self.queue_in_order(&mut outputs.messages);
         drop((stepping, shard));
+        // Woken before, a loop would find the shard locked and sleep again.
+        let loops = self.loops().iter().enumerate();
+        (loops.filter(|(index, _)| pushed_to & (1 << index) != 0)).for_each(|(_, it)| it.wake());
         self.services.note_step();
         *replies = std::mem::take(&mut outputs.replies);
         if outputs.are_more_than_replies() {
@@ -152,6 +148,33 @@ impl Hub {
             self.journal.mark();
         }
         immediate
+    }
+
+    /// Queues the messages that those of a later step must not overtake: pushes, and reports to the controller or to a
+    /// leader. The shard is locked. Returns the loops that have to be woken, as bits.
+    fn queue_in_order(&self, messages: &mut Vec<Message>) -> u64 {
+        // The controller of a single server would be stepped at once, and its lock comes before a shard's.
+        if messages.is_empty() || self.links().is_none() {
+            return 0;
+        }
+        let is_ordered = |message: &mut Message| {
+            matches!(
+                message,
+                Message::Quorum(_)
+                    | Message::Peers(PeersInput::Report { .. })
+                    | Message::Frontend(_, FrontendInput::Push(..))
+            )
+        };
+        let mut pushed_to = 0;
+        for message in messages.extract_if(.., is_ordered) {
+            if let Message::Frontend(frontend, push) = message {
+                self.loops()[usize::from(frontend.0)].queue([LoopMessage::Frontend(push)]);
+                pushed_to |= 1 << frontend.0;
+            } else {
+                self.carry([message]);
+            }
+        }
+        pushed_to
     }
 
     /// Queues operations, but for those that need no queue.
