@@ -65,7 +65,7 @@ pub(crate) enum LoopMessage {
     Found(String, std::io::Result<Vec<std::net::IpAddr>>),
     /// The memory budget wakes this shard, whose home the loop is.
     WakeShard(usize),
-    /// The first loop is to take a turn, and to look whether a commit is due.
+    /// The loop is to take a turn, and to look whether a commit is due.
     Commit,
     /// The loop is to leave its thread for that of the first loop.
     Recall,
@@ -233,7 +233,7 @@ impl Hub {
 
     pub(crate) fn set_loops(&self, loops: Vec<Arc<LoopHandle>>) {
         assert!(self.loops.set(loops.clone()).is_ok(), "loops start twice");
-        self.journal.set_first_loop(Arc::clone(&loops[0]));
+        self.journal.set_loops(loops.clone());
         let shards = self.shards.len();
         self.memory.set_host(Box::new(MemoryHost { loops, shards }));
     }

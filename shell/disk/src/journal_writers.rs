@@ -10,14 +10,12 @@ use chronik_runtime::freeze::{Beat, Role};
 use chronik_storage::disk::DiskError;
 use chronik_storage::journal::Commit;
 use chronik_storage::journal::ring::ring_path;
+use chronik_storage::journal::scheduler::Written;
 use chronik_storage::journal::underway::{MAX_UNDERWAY, SMALL_COMMIT_BYTES};
 
 use super::file_io::disk_error;
 use super::journal_files::JournalFiles;
 use super::staging::Staging;
-
-/// The number of a commit, and how its write has ended.
-pub type Written = (u64, Result<(), DiskError>);
 
 /// The threads that write overlapping commits. Each thread ends with this.
 #[derive(Debug, Default)]
@@ -35,8 +33,8 @@ struct Job {
 }
 
 impl JournalWriters {
-    /// Has a thread write a commit, and call `done`. Returns `false` if the caller has to write it: it is large, lies in
-    /// two files, or is not written directly, or the system has no thread.
+    /// Has a thread write a commit that overlaps others, and call `done`. Returns `false` if the caller has to write it:
+    /// it is not written directly, or the system has no thread.
     ///
     /// # Errors
     /// The file can not be opened.
@@ -47,7 +45,7 @@ impl JournalWriters {
         done: impl FnOnce() -> F,
     ) -> Result<bool, DiskError> {
         let ([write], ..=SMALL_COMMIT_BYTES) = (commit.writes(), commit.bytes()) else {
-            return Ok(false);
+            panic!("only a small commit in one file overlaps others");
         };
         let Some(file) = files.lend(write)? else {
             return Ok(false);

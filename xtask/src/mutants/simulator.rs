@@ -133,8 +133,7 @@ impl Simulator {
 
 /// The packages that have a `killed_by!`, and the server, which gives dependencies their usual features.
 /// The mutant of a `killed_by!` in another package is left to the seeds.
-const WITH_KILLING_TESTS: [&str; 15] = [
-    "broker",
+const WITH_KILLING_TESTS: [&str; 14] = [
     "controller",
     "coordinator",
     "frontend",

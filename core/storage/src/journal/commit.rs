@@ -21,12 +21,6 @@ impl Waiting {
         self.frames.extend(frames);
     }
 
-    /// Adds frames that were sealed later.
-    pub fn append(&mut self, mut later: Self) {
-        self.frames.append(&mut later.frames);
-        self.owners.append(&mut later.owners);
-    }
-
     /// Whether nothing waits.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
@@ -43,6 +37,12 @@ impl Waiting {
     #[must_use]
     pub fn batches(&self) -> u64 {
         self.frames.iter().map(SealedFrame::batches).sum()
+    }
+
+    /// Whether frames wait, and the ring has to be trimmed for the first of them.
+    #[must_use]
+    pub fn lacks_room(&self, ring: &Ring) -> bool {
+        (self.frames.get(..1)).is_some_and(|first| ring.fitting(first) == Ok(0))
     }
 
     /// Places the first frames in the ring, as many as it has room for; the others go on waiting. `None` when there is
@@ -132,7 +132,7 @@ impl Commit {
     }
 
     /// All writes are durable, and so are all earlier commits. Returns the frames in order, each with the shard that is to be told.
-    pub fn complete(self, ring: &mut Ring) -> impl Iterator<Item = (u16, CommittedFrame)> {
+    pub fn complete(self, ring: &mut Ring) -> impl Iterator<Item = (u16, CommittedFrame)> + use<> {
         ring.completed_next(self.number()..self.number() + self.frames.len() as u64);
         let buffers = self.plan.writes.into_iter().flat_map(|write| write.buffers);
         let numbered = (self.plan.first_sequence..).zip(self.frames);

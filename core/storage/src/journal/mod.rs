@@ -4,18 +4,22 @@
 //! [`Ring`] numbers and places them, replay reads them back in order.
 
 pub mod commit;
+pub mod commits;
 pub mod format;
 pub mod frame;
 pub mod operation;
 pub mod replay;
 pub mod ring;
+pub mod scheduler;
 pub mod threshold;
 pub mod underway;
 
 pub use commit::{Commit, Waiting};
+pub use commits::Commits;
 pub use format::{ChainLink, FrameHeader};
 pub use frame::{FrameEntry, OpenFrame, SealedFrame};
 pub use operation::{Operation, Replacement};
 pub use replay::{JournalEnd, ReplayError, Replayed};
 pub use ring::{CommitPlan, JournalStart, Ring, RingError};
+pub use scheduler::Scheduler;
 pub use underway::Underway;

@@ -5,30 +5,23 @@ use std::collections::VecDeque;
 use chronik_metrics::{AcksLabel, LoopCounters};
 use chronik_model::Now;
 use chronik_node::{Observation, ShardInput};
+use chronik_storage::journal::scheduler::LoopTurn;
 
 use super::EventLoop;
 use super::connection::Flushed;
 use crate::links::fetcher::Fetcher;
 
-/// What the turns of a thread's loops mean for the journal.
-#[derive(Debug, Default)]
-pub(super) struct Demand {
-    pub(super) wants_commit: bool,
-    /// Requests that shards have got.
-    pub(super) requests: usize,
-    /// A socket has more than the turn has taken.
-    pub(super) has_unread: bool,
-}
-
 impl EventLoop {
-    /// The requests of the turn are all in: the shards get them, and make their urgent writes.
-    pub(super) fn end_requests(&mut self, now: Now, demand: &mut Demand) {
+    /// The requests of the turn are all in: the shards get them, and make their urgent writes. Returns whether they
+    /// want a commit.
+    pub(super) fn end_requests(&mut self, now: Now, turn: &mut LoopTurn) -> bool {
+        let mut wants_commit = false;
         self.hand_over(now);
         self.serve_tunnels(now);
         for index in 0..self.touched.len() {
             if self.touched.get_mut(index).is_some_and(std::mem::take) {
                 self.end_turn_of(now, index);
-                demand.wants_commit |= self.hub.wants_commit(index);
+                wants_commit |= self.hub.wants_commit(index);
             }
         }
         if self.asked > 0 && self.hub.links().is_some() {
@@ -38,9 +31,9 @@ impl EventLoop {
         for observation in self.frontend.take_observations() {
             observe(&self.counters, observation);
         }
-        demand.requests += std::mem::take(&mut self.asked);
-        demand.has_unread |=
-            !self.unread.is_empty() || self.fetcher.iter().any(Fetcher::has_unread);
+        turn.requests += std::mem::take(&mut self.asked);
+        turn.has_unread |= !self.unread.is_empty() || self.fetcher.iter().any(Fetcher::has_unread);
+        wants_commit
     }
 
     /// Sends all output, each connection's with as few writes as it takes.

@@ -1,4 +1,4 @@
-//! The thread that replicates writes small commits itself, and a standby serves its loops if a write is late (rule J25).
+//! The thread of an event loop makes small writes itself, and a standby serves its loops if one is late (rule J25).
 //!
 //! ```text
 //! loop      read - append - send pushes - write ......................... - reply, report
@@ -8,15 +8,17 @@
 //! A write can hang, and a node that answers nobody meanwhile can not send its clients to the next leader.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
+use chronik_runtime::freeze::{Beat, Role};
 use chronik_runtime::log;
 use chronik_runtime::sync::{lock, try_lock};
 
 use super::threads::Loops;
 use crate::hub::{Hub, LoopMessage};
+use crate::journal::Permit;
 
 /// The standby takes the loops when it finds the same write twice, this far apart.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
@@ -25,6 +27,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 struct Shared {
     /// Their own thread unlocks them only while it writes.
     loops: Mutex<Loops>,
+    index: usize,
     hub: Arc<Hub>,
     /// Counts the beginnings and the ends of those writes, so it is odd during one.
     writes: AtomicU64,
@@ -34,28 +37,32 @@ struct Shared {
 }
 
 /// Serves the loops until they are told to stop.
-pub(super) fn run(loops: Loops) {
+pub(super) fn run(loops: Loops) -> Loops {
     let shared = Shared {
+        index: loops.index(),
         hub: Arc::clone(&loops.hub),
         loops: Mutex::new(loops),
         writes: AtomicU64::new(0),
         is_parked: AtomicBool::new(false),
         has_ended: AtomicBool::new(false),
     };
+    // The standby keeps the loop's own beat going, so the freeze detector needs another one for the write.
+    let write = Beat::default().watch_as(format!("loop-{}-write", shared.index), Role::Vital);
     thread::scope(|scope| {
         let builder = thread::Builder::new().name("standby".to_owned());
-        match builder.spawn_scoped(scope, || shared.stand_by()) {
+        match builder.spawn_scoped(scope, || shared.stand_by(&write)) {
             Ok(standby) => {
                 shared.serve(standby.thread());
                 shared.has_ended.store(true, Ordering::SeqCst);
                 standby.thread().unpark();
             }
             Err(error) => {
-                log!(WARN, %error, "no thread for the event loop's standby: replication is slower");
-                shared.serve_without_commits(&mut lock(&shared.loops), || true);
+                log!(WARN, %error, "no thread for an event loop's standby: small requests take longer");
+                shared.serve_without_writes(&mut lock(&shared.loops), || true);
             }
         }
     });
+    (shared.loops.into_inner()).unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Shared {
@@ -63,8 +70,12 @@ impl Shared {
         let mut loops = lock(&self.loops);
         while !loops.is_stopped() {
             let mut now = loops.begin_turn();
-            while loops.end_turn(now) {
-                loops = self.commit(loops, standby);
+            loop {
+                let turn = loops.end_requests(now);
+                let permit = turn.and_then(|turn| self.hub.journal.ask(Some(turn)));
+                loops.send(now);
+                let Some(permit) = permit else { break };
+                loops = self.commit(permit, loops, standby);
                 now = loops.take_messages();
             }
             loops.finish_turn(now);
@@ -72,38 +83,45 @@ impl Shared {
         }
     }
 
-    /// Commits on this thread, or sees to it that the commit is made. Followers get their batches before the write.
+    /// Commits on this thread. Followers get their batches before the write.
     fn commit<'a>(
         &'a self,
+        permit: Permit<'_>,
         loops: MutexGuard<'a, Loops>,
         standby: &Thread,
     ) -> MutexGuard<'a, Loops> {
         let mut held = Some(loops);
-        self.hub.journal.commit_here_or_next(&mut || {
-            if let Some(mut loops) = held.take() {
-                let now = loops.take_messages();
-                loops.send(now);
-                loops.count_as_busy(self.hub.clock.now(), false);
-                drop(loops);
-                self.writes.fetch_add(1, Ordering::SeqCst);
-                if self.is_parked.load(Ordering::SeqCst) {
-                    standby.unpark();
-                }
-            }
+        permit.commit(&mut || {
+            let mut loops = held.take().expect("a commit has one write");
+            let now = loops.take_messages();
+            loops.send(now);
+            self.begin_write(loops, standby);
         });
-        held.unwrap_or_else(|| {
-            self.writes.fetch_add(1, Ordering::SeqCst);
-            let loops = try_lock(&self.loops).unwrap_or_else(|| {
-                // The standby has the loops, and may sleep in them.
-                self.hub.loops()[0].send([LoopMessage::Commit]);
-                lock(&self.loops)
-            });
-            loops.count_as_busy(self.hub.clock.now(), true);
-            loops
-        })
+        held.unwrap_or_else(|| self.end_write())
     }
 
-    fn stand_by(&self) {
+    /// Unlocks the loops, so that the standby can take them.
+    fn begin_write(&self, loops: MutexGuard<'_, Loops>, standby: &Thread) {
+        loops.count_as_busy(self.hub.clock.now(), false);
+        drop(loops);
+        self.writes.fetch_add(1, Ordering::SeqCst);
+        if self.is_parked.load(Ordering::SeqCst) {
+            standby.unpark();
+        }
+    }
+
+    fn end_write(&self) -> MutexGuard<'_, Loops> {
+        self.writes.fetch_add(1, Ordering::SeqCst);
+        let loops = try_lock(&self.loops).unwrap_or_else(|| {
+            // The standby has the loops, and may sleep in them.
+            self.begin_another_turn();
+            lock(&self.loops)
+        });
+        loops.count_as_busy(self.hub.clock.now(), true);
+        loops
+    }
+
+    fn stand_by(&self, write: &Beat) {
         let mut seen = 0;
         while !self.has_ended.load(Ordering::SeqCst) {
             let writes = self.writes.load(Ordering::SeqCst);
@@ -115,9 +133,11 @@ impl Shared {
             if writes % 2 == 1
                 && let Some(mut loops) = try_lock(&self.loops)
             {
-                // The journal's thread then waits for this write, where the freeze detector finds it.
-                self.hub.journal.mark();
-                self.serve_without_commits(&mut loops, is_same);
+                write.work();
+                // The loop's thread may not have asked for the commit of its turn yet.
+                self.begin_another_turn();
+                self.serve_without_writes(&mut loops, is_same);
+                write.rest();
             }
             // The flag comes before the last look: a write that begins after that finds it.
             self.is_parked.store(true, Ordering::SeqCst);
@@ -128,13 +148,19 @@ impl Shared {
         }
     }
 
-    fn serve_without_commits(&self, loops: &mut Loops, goes_on: impl Fn() -> bool) {
+    /// Leaves all writes to the journal's thread and the disk pool.
+    fn serve_without_writes(&self, loops: &mut Loops, goes_on: impl Fn() -> bool) {
         while goes_on() && !loops.is_stopped() {
             let now = loops.begin_turn();
-            if loops.end_turn(now) {
+            if loops.end_requests(now).is_some() {
                 self.hub.journal.mark();
             }
+            loops.send(now);
             loops.finish_turn(now);
         }
+    }
+
+    fn begin_another_turn(&self) {
+        self.hub.loops()[self.index].send([LoopMessage::Commit]);
     }
 }

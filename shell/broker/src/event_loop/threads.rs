@@ -13,21 +13,16 @@ use chronik_model::Now;
 use chronik_node::ThreadChoice;
 use chronik_runtime::freeze::Role;
 use chronik_runtime::log;
+use chronik_storage::journal::scheduler::LoopTurn;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Token};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::end_of_turn::Demand;
 use super::{EventLoop, FIRST_NESTED_LOOP, standby};
 use crate::hub::{Hub, LoopMessage};
 
 /// Sockets of one loop that one turn hears of.
 const EVENTS_PER_TURN: usize = 1024;
-/// Requests of a turn that its thread may commit itself. Behind more of them others are likely to follow at once, which
-/// are better read while the journal's own thread writes.
-const FEW_REQUESTS: usize = 16;
-/// The same for the loop that replicates, where a second thread costs more: it has to wake the loop for the pushes.
-const FEW_REPLICATED_REQUESTS: usize = 64;
 
 /// What a thread does until its loop has ended.
 pub(crate) type LoopThread = Box<dyn FnOnce() + Send>;
@@ -55,7 +50,7 @@ struct OtherThreads {
 pub(crate) fn threads(mut loops: Vec<EventLoop>) -> Vec<LoopThread> {
     if loops.iter().all(|it| it.fetcher.is_none()) {
         let run =
-            |it: EventLoop| watched(&it.watch_name(), move || drop(Loops::new(it).run_alone()));
+            |it: EventLoop| watched(&it.watch_name(), move || drop(standby::run(Loops::new(it))));
         return loops.into_iter().map(run).collect();
     }
     let names = Vec::from_iter(loops.iter().map(EventLoop::watch_name));
@@ -68,7 +63,7 @@ pub(crate) fn threads(mut loops: Vec<EventLoop>) -> Vec<LoopThread> {
         threads.push(watched(name, move || {
             // The first thread drops its ends of both channels when the server stops.
             while let Ok(own) = given.recv()
-                && let Some(own) = Loops::new(own).run_alone()
+                && let Some(own) = standby::run(Loops::new(own)).into_recalled()
                 && give_back.send(own).is_ok()
             {
                 first_loop.send([LoopMessage::Commit]);
@@ -83,7 +78,7 @@ pub(crate) fn threads(mut loops: Vec<EventLoop>) -> Vec<LoopThread> {
         awaited: 0,
         choice: ThreadChoice::new(first.hub.clock.mono(), cpu_time()),
     });
-    threads.insert(0, watched(&names[0], move || standby::run(first)));
+    threads.insert(0, watched(&names[0], move || drop(standby::run(first))));
     threads
 }
 
@@ -117,32 +112,23 @@ impl Loops {
         }
     }
 
-    /// Serves one loop until it stops. Returns it if the first thread asks for it before that.
-    fn run_alone(mut self) -> Option<EventLoop> {
-        while !self.is_stopped() {
-            if std::mem::take(&mut self.all[0].is_recalled) {
-                return self.all.pop();
-            }
-            let mut now = self.begin_turn();
-            while self.end_turn(now) {
-                let journal = &self.hub.journal;
-                if self.hub.commit_has_followers() || !journal.commit_here() {
-                    journal.mark();
-                    break;
-                }
-                now = self.take_messages();
-            }
-            self.finish_turn(now);
-        }
-        None
+    /// The index of the first loop.
+    pub(super) fn index(&self) -> usize {
+        self.all[0].config.index
     }
 
-    /// All loops are told to stop at once.
+    /// Whether this thread has no more to serve: all loops are told to stop at once, or the first thread asks for its loop.
     pub(super) fn is_stopped(&self) -> bool {
-        self.all.iter().any(|it| it.stopped)
+        self.all.iter().any(|it| it.stopped || it.is_recalled)
     }
 
-    /// Sleeps until there is work, and handles what has come. [`Loops::end_turn`] follows.
+    fn into_recalled(mut self) -> Option<EventLoop> {
+        let mut own = self.all.pop().filter(|it| !it.stopped)?;
+        own.is_recalled = false;
+        Some(own)
+    }
+
+    /// Sleeps until there is work, and handles what has come. [`Loops::end_requests`] follows.
     pub(super) fn begin_turn(&mut self) -> Now {
         // Before the loops say that they sleep: the message that tells of a return may be taken by then.
         while let Some(others) = self.others.as_mut().filter(|it| it.awaited > 0)
@@ -172,23 +158,17 @@ impl Loops {
         now
     }
 
-    /// Gives the shards the requests of the turn, and sends the replies. Returns whether a commit is due that is small
-    /// enough for this thread.
-    pub(super) fn end_turn(&mut self, now: Now) -> bool {
-        let mut demand = Demand::default();
-        for one in &mut self.all {
-            one.end_requests(now, &mut demand);
-        }
-        let few = match self.all[0].fetcher {
-            Some(_) => FEW_REPLICATED_REQUESTS,
-            None => FEW_REQUESTS,
+    /// Gives the shards the requests of the turn. Describes the turn if they want a commit.
+    pub(super) fn end_requests(&mut self, now: Now) -> Option<LoopTurn> {
+        let mut turn = LoopTurn {
+            event_loop: self.index(),
+            ..LoopTurn::default()
         };
-        let are_few = demand.requests <= few && !demand.has_unread;
-        if demand.wants_commit && !are_few {
-            self.hub.journal.mark();
+        let mut wants_commit = false;
+        for one in &mut self.all {
+            wants_commit |= one.end_requests(now, &mut turn);
         }
-        self.send(now);
-        demand.wants_commit && are_few
+        wants_commit.then_some(turn)
     }
 
     /// Takes what a commit of this thread has left in the inboxes: pushes before its write, and replies after it.

@@ -57,12 +57,6 @@ impl Hub {
         wishes.is_some_and(|wishes| wishes.followers.load(Ordering::Relaxed))
     }
 
-    /// Whether followers may wait for the next commit's frames. An event loop without a standby leaves such a commit to the
-    /// journal's thread (rule J25).
-    pub(crate) fn commit_has_followers(&self) -> bool {
-        (0..self.shards.len()).any(|index| self.has_followers(index) && self.wants_commit(index))
-    }
-
     /// Whether a shard has something to do at the end of a turn.
     pub(crate) fn wants_end_turn(&self, index: usize) -> bool {
         let wishes = self.wishes.get(index);

@@ -260,7 +260,7 @@ fn new_hub(
     events: Sender<HubEvent>,
 ) -> Arc<Hub> {
     let sessions = FetchSessions::new(config.limits.state_bytes / SESSIONS_SHARE);
-    let journal = JournalHandle::default();
+    let journal = JournalHandle::new(config.cluster.is_some());
     Arc::new(Hub::new(clock, shards, journal, memory, sessions, events))
 }
 

@@ -39,8 +39,12 @@ pub enum HostEvent {
     Tunnel(u16),
     /// An operation of a log is carried out.
     Disk(u16, LogId),
-    /// The journal looks for what waits.
+    /// The journal's thread wakes.
     CommitBegin,
+    /// The event loop that was told to commit does so.
+    LoopCommit,
+    /// This event loop has waited for the end of a commit, and asks for the next one.
+    LoopAsks(usize),
     /// The write of the commit with this number is done.
     CommitEnd(u64),
     /// A machine's deadline may have passed.
@@ -70,6 +74,7 @@ impl HostEvent {
             Self::Shard(_)
                 | Self::Frontend(_)
                 | Self::EndTurn(_)
+                | Self::LoopAsks(_)
                 | Self::Read(..)
                 | Self::Sent(..)
                 | Self::Tunnel(_)
@@ -88,6 +93,8 @@ impl HostEvent {
             Self::Sent(frontend, id) => 35 << 32 | (id.index as u64) << 16 | frontend as u64,
             Self::Disk(shard, log) => 6 << 32 | log.0 << 16 | shard as u64,
             Self::CommitBegin => 7 << 32,
+            Self::LoopCommit => 7 << 32 | 1,
+            Self::LoopAsks(index) => 7 << 32 | 2 << 16 | index as u64,
             Self::CommitEnd(_) => 8 << 32,
             Self::Tick(Machine::Frontend(frontend)) => 9 << 32 | frontend as u64,
             Self::Tick(Machine::Shard(shard)) => 10 << 32 | shard as u64,

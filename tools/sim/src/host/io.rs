@@ -1,14 +1,12 @@
 //! Where a broker's machines meet connections and the disk.
 
 use chronik_model::LogId;
-use chronik_node::{Client, ConnectionId, DirectoryInput, Frontend, FrontendInput, ReplyPieces};
+use chronik_node::{Client, ConnectionId, Frontend, FrontendInput, ReplyPieces};
 use chronik_sim_disk::SimDisk;
 use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::request::{DiskDone, DiskOp};
 
 use super::doors::Read;
-use super::journal::Begun;
-use super::mail::Class;
 use super::node::{From, Moment, Node};
 use super::pool;
 use super::process::Ending;
@@ -150,92 +148,6 @@ impl Node {
         let door = self.doors.close(frontend, id)?;
         stage.on_network(|network, times| network.close_down(times, door.wire));
         Some(FrontendInput::Closed(id))
-    }
-
-    /// Something may wait for the journal.
-    pub(super) fn wake_journal(&mut self, stage: &mut Stage, moment: &Moment) {
-        if let Some(from) = self.journal.may_be_woken() {
-            self.journal.awake = true;
-            let at = self.delays.message(stage.now, Class::Committed).max(from);
-            moment.at(stage, at, HostEvent::CommitBegin);
-        }
-    }
-
-    /// The journal takes what waits.
-    pub(super) fn commit_begin(&mut self, stage: &mut Stage, moment: &Moment) {
-        let begun = self.journal.begin(stage.now, &mut self.shards);
-        self.begun(stage, moment, begun);
-    }
-
-    /// The journal has room again, or nothing to do.
-    pub(super) fn go_on(&mut self, stage: &mut Stage, moment: &Moment) {
-        let begun = self.journal.go_on(stage.now);
-        self.begun(stage, moment, begun);
-    }
-
-    fn begun(&mut self, stage: &mut Stage, moment: &Moment, begun: Begun) {
-        match begun {
-            Begun::Nothing => {}
-            Begun::Writing(number) => {
-                if self.journal.is_overlapping() {
-                    stage.count("commits-overlapping");
-                }
-                for (shard, input) in self.journal.writing(&self.shards) {
-                    self.tell_shard(stage, moment, From::Journal, shard, input);
-                }
-                let mut at = self.delays.journal(stage.now);
-                if let Some(volume) = &mut self.volume {
-                    at = at.max(volume.commit(stage.now, self.journal.newest_bytes()));
-                }
-                moment.at(stage, at, HostEvent::CommitEnd(number));
-            }
-            Begun::Stuck => {
-                stage.count("journal-stuck");
-                self.ask_for_trim(stage, moment);
-            }
-        }
-        if self.shards.iter().any(chronik_node::Shard::wants_commit) {
-            self.wake_journal(stage, moment);
-        }
-    }
-
-    /// The write of a commit is done.
-    pub(super) fn commit_end(
-        &mut self,
-        stage: &mut Stage,
-        moment: &Moment,
-        disk: &mut SimDisk,
-        number: u64,
-    ) {
-        let mut bytes = 0;
-        let ended = self
-            .journal
-            .end((stage.now, number), self.shards.len(), disk, |written| {
-                bytes += written.len();
-                stage.trace.bytes(written);
-            });
-        match ended {
-            Ok(told) => {
-                stage.count("commits");
-                stage.note(Note::Journal(moment.broker, bytes));
-                for (shard, input) in told {
-                    self.tell_shard(stage, moment, From::Journal, shard, input);
-                }
-                self.ask_for_trim(stage, moment);
-                self.go_on(stage, moment);
-            }
-            Err(error) => {
-                let failed = DirectoryInput::Failed(error.to_string());
-                self.tell_directory(stage, moment, From::Journal, failed);
-            }
-        }
-    }
-
-    fn ask_for_trim(&mut self, stage: &mut Stage, moment: &Moment) {
-        if let Some(start) = self.journal.wanted_trim() {
-            let wanted = DirectoryInput::TrimWanted(start);
-            self.tell_directory(stage, moment, From::Journal, wanted);
-        }
     }
 
     /// Keeps [`Stage::fileless`] up to date.

@@ -331,6 +331,11 @@ impl Host {
                 node.disk_operation(stage, &moment, &mut self.disk, (shard, log));
             }
             HostEvent::CommitBegin => node.commit_begin(stage, &moment),
+            HostEvent::LoopCommit => {
+                stage.count("commits-of-event-loops");
+                node.commit(stage, &moment, None);
+            }
+            HostEvent::LoopAsks(index) => node.ask_for_commit(stage, &moment, index),
             HostEvent::CommitEnd(number) => node.commit_end(stage, &moment, &mut self.disk, number),
             HostEvent::Tick(machine) => node.tick(stage, &moment, machine),
             HostEvent::Directory(line) => {

@@ -144,7 +144,7 @@ impl Node {
             memory_news,
             standstill: None,
             time: None,
-            journal: Journal::new(started.ring),
+            journal: Journal::new(started.ring, setup.brokers > 1),
             pool: Pool::default(),
             volume: setup.pace.throughput.map(|it| Volume::new(it, broker)),
             doors: Doors::new(frontends, limits),

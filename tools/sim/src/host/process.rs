@@ -4,6 +4,7 @@ use chronik_model::LogId;
 use chronik_model::rng::Rng;
 use chronik_node::{DirectoryInput, DirectoryWrite, Order};
 use chronik_sim_disk::SimDisk;
+use chronik_storage::journal::scheduler::{End, Input};
 use chronik_storage::request::DiskOp;
 
 use super::HostEvent;
@@ -65,11 +66,11 @@ impl Node {
                 moment.at(stage, at, HostEvent::CheckpointEnd);
             }
             Order::Mark(level) => self.begin_mark(stage, moment, level),
-            Order::TrimJournal(start) => {
-                self.journal.trim(start);
-                self.go_on(stage, moment);
+            Order::TrimJournal(start) => self.tell_journal(stage, moment, Input::Trimmed(start)),
+            Order::AbandonJournal(_) => {
+                stage.count("offline");
+                self.tell_journal(stage, moment, Input::End(End::Offline));
             }
-            Order::AbandonJournal(_) => stage.count("offline"),
             Order::Drain => self.ending = self.ending.max(Ending::Draining),
             Order::EndFrontends => {
                 for wire in self.doors.all() {
@@ -81,7 +82,10 @@ impl Node {
                 self.remote = None;
                 self.ending = Ending::FrontendsGone;
             }
-            Order::EndJournal => self.ending = Ending::JournalEnds,
+            Order::EndJournal => {
+                self.ending = Ending::JournalEnds;
+                self.tell_journal(stage, moment, Input::End(End::Stop));
+            }
             Order::End { clean } => self.ending = Ending::Over { clean },
         }
     }
@@ -96,7 +100,7 @@ impl Node {
             Ending::JournalEnds if self.journal.is_idle(&self.shards) => {
                 self.ending = Ending::JournalGone;
                 DirectoryInput::JournalEnded {
-                    successor: self.journal.successor(),
+                    successor: self.journal.commits.successor(),
                     broker_epoch: self.view.as_ref().and_then(|view| view.broker_epoch()),
                 }
             }

@@ -8,6 +8,7 @@ use chronik_node::{
     Ballot, DirectoryInput, FrontendInput, FrontendOutput, Message, PartitionAnswer, PeersInput,
     QuorumInput, RemoteInput, ShardInput, ShardOutputs, ShardReply,
 };
+use chronik_storage::journal::scheduler::Input;
 
 use super::mail::Class;
 use super::node::{From, Moment, Node};
@@ -140,8 +141,20 @@ impl Node {
         input: ShardInput,
     ) {
         follow(stage, moment, "shard", &input);
-        // The end of the turn wakes the journal: then the commit holds all of the turn's requests.
-        let more_follows = matches!(input, ShardInput::Requests(_));
+        // The end of the turn asks for the commit, which then holds all of the turn's requests.
+        let mut more_follows = false;
+        if let ShardInput::Requests(requests) = &input {
+            more_follows = true;
+            self.journal.requests += requests.len();
+        }
+        let ends_turn = matches!(
+            input,
+            ShardInput::EndTurn
+                | ShardInput::Fetched { .. }
+                | ShardInput::Pushed(..)
+                | ShardInput::Tick
+        );
+        let is_of_journal = matches!(input, ShardInput::Writing(_) | ShardInput::Committed(_));
         let new_view = if let ShardInput::View(view, _) = &input {
             Some(Arc::clone(view))
         } else {
@@ -149,6 +162,7 @@ impl Node {
         };
         let mut out = ShardOutputs::default();
         let machine = &mut self.shards[usize::from(shard)];
+        let has_asked = machine.wants_commit() && is_of_journal;
         // As the server does it: a turn that leaves nothing to do is not ended.
         if !matches!(input, ShardInput::EndTurn) || machine.wants_end_turn() {
             machine.step(moment.now, input, &mut out);
@@ -181,8 +195,10 @@ impl Node {
         let wants_commit = machine.wants_commit();
         self.shard_outputs(stage, moment, shard, out);
         self.arm(stage, moment, Machine::Shard(shard), deadline);
-        if wants_commit && !more_follows {
-            self.wake_journal(stage, moment);
+        if ends_turn {
+            self.ask_for_commit(stage, moment, usize::from(shard % self.frontend_count));
+        } else if wants_commit && !more_follows && !has_asked {
+            self.tell_journal(stage, moment, Input::Wanted(None));
         }
     }
 

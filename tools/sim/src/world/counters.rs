@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use crate::plan::FaultKind;
 
 /// Everything that is counted beside faults and errors, so that what never happened shows as zero.
-const NAMES: [&str; 33] = [
+const NAMES: [&str; 34] = [
     "batches-recovered",
     "bytes-received",
     "bytes-sent",
     "checkpoints",
     "checkpoints-failed",
     "commits",
+    "commits-of-event-loops",
     "connections",
     "crashes-disk-write-underway",
     "crashes-journal-write-underway",

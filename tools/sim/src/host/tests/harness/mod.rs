@@ -378,7 +378,11 @@ impl Sim {
     }
 
     fn is_held(&self, event: Event) -> bool {
-        (self.journal_held && matches!(event, Event::Host(.., HostEvent::CommitBegin)))
+        (self.journal_held
+            && matches!(
+                event,
+                Event::Host(.., HostEvent::CommitBegin | HostEvent::LoopCommit)
+            ))
             || (self.disk_held && matches!(event, Event::Host(.., HostEvent::Disk(..))))
     }
 
