@@ -2,14 +2,18 @@
 
 import json
 import time
+from contextlib import ExitStack
+from pathlib import Path
 
 import pytest
 
 from support import raw, wire
+from support.admin import create_topic
 from support.clusters import Cluster
 from support.commands import command
 from support.deadline import PATIENCE_S, watch
-from support.disks import frozen
+from support.disks import broker_on, frozen, make_disk
+from support.harness import Broker
 from support.injecting import SYNCS, WRITES, HangingCalls
 from support.nodes import Node
 from support.reader import Reader
@@ -21,12 +25,21 @@ pytestmark = pytest.mark.chronik_only
 # Far below the 30 s after which a request times out, and a follower has lagged for too long.
 LONGEST_WAIT_S = 12.0
 BUDGET_BYTES = 32 << 20
+LAZY = {"flush.messages": "1000000"}
+MOST_LOOPS = 8
+ANSWER_S = 3.0
 
 
 def assert_says_so(node: Node, healthy: Node) -> None:
     watch("the node to be unready", lambda: get_page(node, "/readyz"), lambda it: it[0] == 503)
     findings = json.loads(command(healthy.bootstrap, "doctor", "--output=json").stdout)
     assert any(it["level"] == "problem" and f"node {node.node_id}" in it["message"] for it in findings), findings
+
+
+def assert_all_loops_answer(server: Broker) -> None:
+    """Connections are dealt to the event loops in turn."""
+    for _ in range(2 * MOST_LOOPS):
+        assert wire.api_versions(server.port, ANSWER_S)
 
 
 def send_twice_the_budget(node: Node, topic: str, batch: bytes) -> None:
@@ -59,6 +72,60 @@ def test_the_clients_of_a_leader_whose_disk_hangs_go_on(cluster: Cluster, own_di
     record_property("the longest wait of a producer", f"{waited_s:.1f} s")
     assert waited_s < LONGEST_WAIT_S
     writer.check()
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("cores", ["2", "8"])
+@pytest.mark.parametrize("role", ["leader", "follower"])
+def test_a_topic_that_is_not_synced_holds_nobody_up(cluster: Cluster, own_disk, role: str, cores: str, record_property):
+    disks = {node: own_disk(node) for node in cluster.nodes}
+    cluster.start({"chronik.cores": cores})
+    cluster.create_topic("synced", 3)
+    cluster.create_topic("lazy", 1, LAZY)
+    leader = cluster.leader("lazy")
+    victim = leader if role == "leader" else cluster.others(leader)[0]
+    with Writer(cluster, "synced", 200) as synced, Writer(cluster, "lazy", 200) as lazy:
+        for topic, writer in (("synced", synced), ("lazy", lazy)):
+            cluster.wait_healed(topic)
+            writer.take_gaps()
+        with frozen(disks[victim]):
+            # Both writers send many times meanwhile.
+            time.sleep(0.5)
+            assert_all_loops_answer(victim)
+            for writer in (synced, lazy):
+                writer.wait_for_progress()
+            waited_s = max(*synced.take_gaps(), *lazy.take_gaps())
+            assert_all_loops_answer(victim)
+            assert_says_so(victim, cluster.others(victim)[0])
+        cluster.wait_healed("lazy")
+    record_property("the longest wait of a producer", f"{waited_s:.1f} s")
+    assert waited_s < LONGEST_WAIT_S
+    lazy.assert_stored(cluster.read("lazy", len(lazy.sent)))
+    synced.check()
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("cores", [1, MOST_LOOPS])
+@pytest.mark.parametrize("config", [{}, LAZY], ids=["synced", "lazy"])
+def test_a_single_server_answers_on_every_event_loop(tmp_path: Path, config: dict[str, str], cores: int):
+    disk, batch = make_disk(tmp_path, 512 << 20), raw.record_batch(b"value")
+    properties = {"chronik.cores": str(cores), "chronik.journal.bytes": str(64 << 20)}
+    with broker_on(disk, tmp_path / "server", properties) as server, ExitStack() as stack:
+        server.start()
+        create_topic(server.bootstrap, "t", MOST_LOOPS, config)
+        producers = [stack.enter_context(wire.Connection(server.port, PATIENCE_S)) for _ in range(MOST_LOOPS)]
+        # A loop commits itself only after a quick commit.
+        for partition, producer in 10 * [*enumerate(producers)]:
+            assert raw.produce(producer, "t", partition, batch) == wire.ERROR_NONE
+        with frozen(disk):
+            # The second batch of a connection comes when its loop's thread hangs already.
+            for partition, producer in 2 * [*enumerate(producers)]:
+                producer.sock.sendall(raw.produce_request("t", partition, batch))
+                assert_all_loops_answer(server)
+            watch("the server to be unready", lambda: get_page(server, "/readyz"), lambda it: it[0] == 503)
+        offsets = [raw.produce_result(producer.receive()[1]) for producer in 2 * producers]
+        assert offsets == [(wire.ERROR_NONE, offset) for offset in (10, 11) for _ in producers]
+        watch("the server to be ready", lambda: get_page(server, "/readyz"), lambda it: it[0] == 200)
 
 
 def test_batches_that_bypass_the_journal_do_not_wait_for_a_hanging_follower(cluster: Cluster, record_property):

@@ -127,7 +127,7 @@ def test_clients_are_answered_while_the_write_of_their_event_loop_hangs(cluster:
     cluster.start(PATIENT | {"chronik.cores": cores})
     cluster.create_topic("t", 1)
     leader, batch = cluster.leader("t"), raw.record_batch(b"value")
-    first_loop = thread_of(leader, "loop")[0]
+    loops = [task.name for task in thread_of(leader, "loop")]
 
     def hangs_in_the_loop() -> bool:
         """After a slow write the journal's own thread makes the next one, so this may take several attempts."""
@@ -141,7 +141,7 @@ def test_clients_are_answered_while_the_write_of_their_event_loop_hangs(cluster:
                 assert wire.api_versions(leader.port)
                 assert time.monotonic() - began < 2
             assert raw.produce_error(producer.receive()[1]) == wire.ERROR_NONE
-        return writer == first_loop.name
+        return writer in loops
 
     wait_until("a write of the event loop", PATIENCE_S, hangs_in_the_loop)
 

@@ -78,7 +78,7 @@ pub enum DiskOp {
         position: u64,
         /// Whole record batches.
         buffers: Vec<Bytes>,
-        /// Carry it out in the calling thread: an acknowledgement waits for it.
+        /// An acknowledgement waits for it, so an event loop may carry it out itself (rule J25).
         urgent: bool,
     },
     /// Make content and name of the segment durable.

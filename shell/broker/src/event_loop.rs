@@ -6,6 +6,7 @@
 //! Invariants:
 //! - The loop never sleeps on work: requests that wait for a shard, a shard whose turn has not ended, or replies
 //!   that wait for their write make the next turn begin at once.
+//! - Nothing here writes to the disk. The loop's thread does that in `standby.rs`, where another one can take its place.
 //! - The frontend is never stepped from within its own step. What an output leads to waits in `inputs`.
 //! - A request is handled with metadata that is at least as new as any that its client can have been told.
 
@@ -47,7 +48,7 @@ use mio::event::Event;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token};
 
-use crate::hub::{Hub, LoopHandle, LoopMessage};
+use crate::hub::{Hub, LoopHandle, LoopMessage, OwnWrites};
 use crate::links::fetcher::Fetcher;
 use crate::logging;
 use connection::Connection;
@@ -235,7 +236,7 @@ impl EventLoop {
     }
 
     /// Begins a turn: handles messages, sockets and timers.
-    fn handle_events(&mut self, now: Now, events: &Events) {
+    fn handle_events(&mut self, now: Now, events: &Events, writes: OwnWrites<'_>) {
         self.counters.woke(now.mono);
         self.handle.beat.work();
         // Messages come first: a reply frees room on its connection, which may then be read in this turn.
@@ -256,7 +257,11 @@ impl EventLoop {
             }
         }
         self.read_the_unread(now);
-        if self.fetcher.as_mut().is_some_and(|it| it.read(now.mono)) {
+        if self
+            .fetcher
+            .as_mut()
+            .is_some_and(|it| it.read(now.mono, writes))
+        {
             self.touched.fill(true);
         }
         self.timers(now);
@@ -328,7 +333,7 @@ impl EventLoop {
             LoopMessage::Accepted(accepted) => self.adopt(now, accepted),
             LoopMessage::Inside(stream, client) => self.adopt_inside(now, stream, client),
             LoopMessage::WakeShard(index) => {
-                if self.hub.take_turn(index, ShardInput::Memory) {
+                if self.hub.take_turn(index, ShardInput::Memory, None) {
                     self.hub.journal.mark();
                 }
             }

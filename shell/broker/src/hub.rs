@@ -48,6 +48,7 @@ use crate::logins::LoginHandle;
 use crate::remote::RemoteHandle;
 use crate::seat::Services;
 pub(crate) use lock_order::assert_no_shard_is_held;
+pub(crate) use shards::OwnWrites;
 
 /// The same trouble of connections is logged once in this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(10);

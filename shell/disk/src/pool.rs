@@ -6,7 +6,7 @@
 //! ```text
 //!  shards --submit--> [ schedule ] --> threads of each kind of work --+
 //!     |                    |                                          +--> [ table of open files ]
-//!     +-- execute_inline --+-- is nothing in the way? ----------------+
+//!     +-- execute_inline <-+-- is nothing in the way? ----------------+
 //! ```
 //!
 //! The schedule has no limit of its own: each requesting machine has a limited number of operations outstanding.
@@ -35,6 +35,11 @@ const IDLE_TIME: Duration = Duration::from_secs(5);
 
 /// Told on a pool thread that an operation of a shard is done. Those that waited for it begin when this returns.
 pub type Complete = Box<dyn Fn(usize, DiskDone) + Send + Sync>;
+
+/// An urgent write that has its place in the order of its log. Later operations wait for [`DiskPool::execute_inline`].
+#[derive(Debug)]
+#[must_use = "nobody else carries it out"]
+pub struct InlineWrite(JobId, Job);
 
 /// How many threads a pool may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -133,39 +138,46 @@ impl DiskPool {
 
     /// Queues operations of one shard, behind those submitted before. The writes and syncs of the `hurried` logs become urgent.
     pub fn submit(&self, shard: usize, requests: Vec<DiskRequest>, hurried: &[LogId]) {
+        self.submit_or_begin(shard, requests, hurried, None);
+    }
+
+    /// The same, but urgent writes are added to `inline` for the caller to carry out. One is queued all the same if it has
+    /// to wait for an earlier operation of its log, or if opening its file could block on a sync.
+    pub fn submit_or_begin(
+        &self,
+        shard: usize,
+        requests: Vec<DiskRequest>,
+        hurried: &[LogId],
+        mut inline: Option<&mut Vec<InlineWrite>>,
+    ) {
         let mut state = lock(&self.0.state);
         for request in requests {
-            state.schedule.push(Job { shard, request });
+            let job = Job { shard, request };
+            if let Some(inline) = &mut inline
+                && let DiskOp::Write {
+                    file, urgent: true, ..
+                } = &job.request.op
+                && try_lock(&self.0.files).is_some_and(|it| it.has_room_for(&file.log_path()))
+                && let Some(id) = state.schedule.begin_write(job.request.op.log_id())
+            {
+                inline.push(InlineWrite(id, job));
+            } else {
+                state.schedule.push(job);
+            }
         }
         hurried.iter().for_each(|it| state.schedule.hurry(*it));
         self.0.call_threads(state);
     }
 
-    /// Carries out an urgent write in the calling thread and returns its outcome.
-    ///
-    /// `None`: it was queued as by [`Self::submit`], because it has to wait for an earlier operation
-    /// of its log, because opening its file could block on a sync, or because it is no write.
+    /// Carries out a write in the calling thread. Returns its shard and its outcome.
     #[inline]
-    pub fn execute_inline(&self, shard: usize, request: DiskRequest) -> Option<DiskDone> {
-        let is_quick = matches!(&request.op, DiskOp::Write { file, .. }
-            if try_lock(&self.0.files).is_some_and(|it| it.has_room_for(&file.log_path())));
-        let begin = || {
-            lock(&self.0.state)
-                .schedule
-                .begin_write(request.op.log_id())
-        };
-        let Some(id) = is_quick.then(begin).flatten() else {
-            self.submit(shard, vec![request], &[]);
-            return None;
-        };
-        let result = self.0.execute(Work::Acks, request.op);
+    pub fn execute_inline(&self, write: InlineWrite) -> (usize, DiskDone) {
+        let InlineWrite(id, Job { shard, request }) = write;
+        let (token, result) = (request.token, self.0.execute(Work::Acks, request.op));
         let mut state = lock(&self.0.state);
         state.schedule.finish(id);
         self.0.call_threads(state);
-        Some(DiskDone {
-            token: request.token,
-            result,
-        })
+        (shard, DiskDone { token, result })
     }
 
     /// Answers a read with its open file, if it may be and nothing has to be waited for. What is read

@@ -19,7 +19,7 @@ use chronik_storage::select::{Boundary, Offsets, Selection, TimestampQuery};
 use rustix::fs::{CWD, FallocateFlags, FileType, Mode, fallocate, mknodat};
 
 use super::filesystem::{free_bytes, open_with_flags};
-use super::pool::{DiskPool, PoolSize};
+use super::pool::{DiskPool, InlineWrite, PoolSize};
 use super::reclaimer::STEP_BYTES;
 use super::reservation::MIN_FREE_BYTES;
 
@@ -467,6 +467,16 @@ fn a_write_is_told_of_before_what_came_behind_it() {
     assert!(place(first) < place(second), "{told:?}");
 }
 
+/// Makes a write urgent, and returns it unless it is queued.
+fn begin_inline(pool: &DiskPool, shard: usize, mut request: DiskRequest) -> Option<InlineWrite> {
+    if let DiskOp::Write { urgent, .. } = &mut request.op {
+        *urgent = true;
+    }
+    let mut inline = Vec::new();
+    pool.submit_or_begin(shard, vec![request], &[], Some(&mut inline));
+    inline.pop()
+}
+
 #[test]
 fn inline_writes_keep_the_order_of_their_log() {
     let mut fixture = Fixture::new(2, 4);
@@ -475,18 +485,19 @@ fn inline_writes_keep_the_order_of_their_log() {
         let file = key(round % 5, 0);
         let byte = round.to_le_bytes()[0];
         let request = fixture.request(write(&file, 0, &[byte; 512]));
-        match fixture.pool.execute_inline(0, request.clone()) {
-            Some(done) => {
-                assert_eq!(done.token, request.token);
-                done.result.unwrap();
-            }
-            None => queued += 1,
-        }
+        let inline = begin_inline(&fixture.pool, 0, request.clone());
         if round % 3 == 0 {
             let later = fixture.request(write(&file, 0, &[byte.wrapping_add(1); 512]));
             let sync = fixture.request(sync(&file));
             fixture.pool.submit(0, vec![later, sync], &[]);
             queued += 2;
+        }
+        match inline.map(|it| fixture.pool.execute_inline(it)) {
+            Some((_, done)) => {
+                assert_eq!(done.token, request.token);
+                done.result.unwrap();
+            }
+            None => queued += 1,
         }
     }
     for _ in 0..queued {
@@ -503,11 +514,12 @@ fn inline_writes_keep_the_order_of_their_log() {
 fn what_can_not_be_done_inline_is_queued() {
     let mut fixture = Fixture::new(1, 1);
     let first = fixture.request(write(&key(1, 0), 0, b"a"));
-    assert!(fixture.pool.execute_inline(0, first).is_some());
+    let first = begin_inline(&fixture.pool, 0, first).unwrap();
+    fixture.pool.execute_inline(first).1.result.unwrap();
     // Neither a write that has to close a dirty file, nor what is no write.
     for op in [write(&key(2, 0), 0, b"b"), sync(&key(1, 0))] {
         let request = fixture.request(op);
-        assert!(fixture.pool.execute_inline(9, request.clone()).is_none());
+        assert!(begin_inline(&fixture.pool, 9, request.clone()).is_none());
         let (shard, done) = fixture.done.recv().unwrap();
         assert_eq!((shard, done.token), (9, request.token));
         done.result.unwrap();

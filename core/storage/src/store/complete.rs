@@ -313,7 +313,7 @@ impl LogStore {
     ) -> Result<DiskData, DiskError> {
         match result {
             Err(error) if error.kind == DiskErrorKind::NotFound && log_id != LogId::METADATA => {
-                // An urgent write stands in no queue, so the log's own deletion or truncation can overtake it.
+                // The log's own deletion or truncation may have removed the file.
                 if let Some(log) = self.same_log(slot, log_id)
                     && log.surviving_end(extent.generation, extent.end) > extent.segment
                 {

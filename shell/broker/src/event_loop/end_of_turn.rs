@@ -9,18 +9,26 @@ use chronik_storage::journal::scheduler::LoopTurn;
 
 use super::EventLoop;
 use super::connection::Flushed;
+use crate::hub::OwnWrites;
 use crate::links::fetcher::Fetcher;
 
 impl EventLoop {
-    /// The requests of the turn are all in: the shards get them, and make their urgent writes. Returns whether they
+    /// The requests of the turn are all in: the shards get them, and begin their urgent writes. Returns whether they
     /// want a commit.
-    pub(super) fn end_requests(&mut self, now: Now, turn: &mut LoopTurn) -> bool {
+    pub(super) fn end_requests(
+        &mut self,
+        now: Now,
+        turn: &mut LoopTurn,
+        mut writes: OwnWrites<'_>,
+    ) -> bool {
         let mut wants_commit = false;
         self.hand_over(now);
         self.serve_tunnels(now);
         for index in 0..self.touched.len() {
             if self.touched.get_mut(index).is_some_and(std::mem::take) {
-                self.end_turn_of(now, index);
+                if self.hub.wants_end_turn(index) {
+                    self.step_shard(now, index, ShardInput::EndTurn, writes.as_deref_mut());
+                }
                 wants_commit |= self.hub.wants_commit(index);
             }
         }
@@ -45,13 +53,15 @@ impl EventLoop {
         self.flush_dirty(now);
     }
 
-    fn end_turn_of(&mut self, now: Now, shard: usize) {
-        if !self.hub.wants_end_turn(shard) {
-            return;
-        }
+    pub(super) fn step_shard(
+        &mut self,
+        now: Now,
+        shard: usize,
+        input: ShardInput,
+        writes: OwnWrites<'_>,
+    ) {
         let (mut replies, mut inputs) = (std::mem::take(&mut self.replies), VecDeque::new());
-        self.hub
-            .step_shard_locally(now, shard, ShardInput::EndTurn, &mut replies);
+        (self.hub).step_shard_writing(now, shard, input, (&mut replies, writes));
         self.sort_out(replies, &mut inputs);
         for input in inputs {
             self.step(now, input);

@@ -5,7 +5,8 @@
 //! standby                                       look - look - serves the loops -
 //! ```
 //!
-//! A write can hang, and a node that answers nobody meanwhile can not send its clients to the next leader.
+//! The writes are small commits, and the segments of lazy logs. Either can hang, and a node that answers nobody meanwhile
+//! can not send its clients to the next leader.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -68,10 +69,18 @@ pub(super) fn run(loops: Loops) -> Loops {
 impl Shared {
     fn serve(&self, standby: &Thread) {
         let mut loops = lock(&self.loops);
+        let (mut writes, mut done) = (Vec::new(), Vec::new());
         while !loops.is_stopped() {
-            let mut now = loops.begin_turn();
+            let mut now = loops.begin_turn(Some(&mut writes));
             loop {
-                let turn = loops.end_requests(now);
+                let turn = loops.end_requests(now, Some(&mut writes));
+                while !writes.is_empty() {
+                    self.begin_write(loops, standby);
+                    // No shard is told before all have returned: this thread would keep its replies during a later write.
+                    done.extend(writes.drain(..).map(|it| self.hub.write(it)));
+                    loops = self.end_write();
+                    now = loops.written(&mut done, &mut writes);
+                }
                 let permit = turn.and_then(|turn| self.hub.journal.ask(Some(turn)));
                 loops.send(now);
                 let Some(permit) = permit else { break };
@@ -151,8 +160,8 @@ impl Shared {
     /// Leaves all writes to the journal's thread and the disk pool.
     fn serve_without_writes(&self, loops: &mut Loops, goes_on: impl Fn() -> bool) {
         while goes_on() && !loops.is_stopped() {
-            let now = loops.begin_turn();
-            if loops.end_requests(now).is_some() {
+            let now = loops.begin_turn(None);
+            if loops.end_requests(now, None).is_some() {
                 self.hub.journal.mark();
             }
             loops.send(now);

@@ -9,17 +9,19 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
+use chronik_disk::pool::InlineWrite;
 use chronik_model::Now;
-use chronik_node::ThreadChoice;
+use chronik_node::{ShardInput, ThreadChoice};
 use chronik_runtime::freeze::Role;
 use chronik_runtime::log;
 use chronik_storage::journal::scheduler::LoopTurn;
+use chronik_storage::request::DiskDone;
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Token};
 use rustix::time::{ClockId, clock_gettime};
 
 use super::{EventLoop, FIRST_NESTED_LOOP, standby};
-use crate::hub::{Hub, LoopMessage};
+use crate::hub::{Hub, LoopMessage, OwnWrites};
 
 /// Sockets of one loop that one turn hears of.
 const EVENTS_PER_TURN: usize = 1024;
@@ -129,7 +131,7 @@ impl Loops {
     }
 
     /// Sleeps until there is work, and handles what has come. [`Loops::end_requests`] follows.
-    pub(super) fn begin_turn(&mut self) -> Now {
+    pub(super) fn begin_turn(&mut self, mut writes: OwnWrites<'_>) -> Now {
         // Before the loops say that they sleep: the message that tells of a return may be taken by then.
         while let Some(others) = self.others.as_mut().filter(|it| it.awaited > 0)
             && let Ok(returned) = others.returned.try_recv()
@@ -145,7 +147,7 @@ impl Loops {
             let token = Token(FIRST_NESTED_LOOP + other.config.index);
             other.has_events |= self.events.iter().any(|it| it.token() == token);
         }
-        first.handle_events(now, &self.events);
+        first.handle_events(now, &self.events, writes.as_deref_mut());
         for other in nested {
             self.events.clear();
             if other.has_events {
@@ -153,22 +155,35 @@ impl Loops {
                 // The first poll tells only of further events, and not of those that are left.
                 other.has_events = self.events.iter().count() == EVENTS_PER_TURN;
             }
-            other.handle_events(now, &self.events);
+            other.handle_events(now, &self.events, writes.as_deref_mut());
         }
         now
     }
 
     /// Gives the shards the requests of the turn. Describes the turn if they want a commit.
-    pub(super) fn end_requests(&mut self, now: Now) -> Option<LoopTurn> {
+    pub(super) fn end_requests(&mut self, now: Now, mut writes: OwnWrites<'_>) -> Option<LoopTurn> {
         let mut turn = LoopTurn {
             event_loop: self.index(),
             ..LoopTurn::default()
         };
         let mut wants_commit = false;
         for one in &mut self.all {
-            wants_commit |= one.end_requests(now, &mut turn);
+            wants_commit |= one.end_requests(now, &mut turn, writes.as_deref_mut());
         }
         wants_commit.then_some(turn)
+    }
+
+    /// Tells the shards of the writes that this thread has made. Those that follow from them are added to `writes`.
+    pub(super) fn written(
+        &mut self,
+        done: &mut Vec<(usize, DiskDone)>,
+        writes: &mut Vec<InlineWrite>,
+    ) -> Now {
+        let now = self.hub.clock.now();
+        for (shard, done) in done.drain(..) {
+            self.all[0].step_shard(now, shard, ShardInput::Disk(done), Some(writes));
+        }
+        now
     }
 
     /// Takes what a commit of this thread has left in the inboxes: pushes before its write, and replies after it.

@@ -1,5 +1,6 @@
 //! Steps a shard under its lock, and starts the disk operations that it asks for.
 
+use chronik_disk::pool::InlineWrite;
 use chronik_model::{LogId, Now};
 use chronik_node::{
     FrontendInput, Message, PeersInput, Shard, ShardInput, ShardOutputs, ShardReply,
@@ -11,22 +12,24 @@ use chronik_storage::request::{DiskDone, DiskOp, DiskRequest};
 use super::lock_order::Stepping;
 use super::{Hub, LoopMessage};
 
-/// A disk operation that needs no queue.
-#[derive(Debug)]
-enum Immediate {
-    /// A write that an acknowledgement waits for.
-    Urgent(DiskRequest),
-    /// A read of what the page cache has.
-    Done(DiskDone),
-}
+/// Where an event loop collects the urgent writes of its steps, to make them at the end of its turn (rule J25). With
+/// `None` they go to the disk pool.
+pub(crate) type OwnWrites<'a> = Option<&'a mut Vec<InlineWrite>>;
 
 impl Hub {
     /// A whole turn of a shard that no frontend has begun. Returns whether the caller has to see to a commit.
-    pub(crate) fn take_turn(&self, index: usize, input: ShardInput) -> bool {
-        self.step_shard(index, input);
+    pub(crate) fn take_turn(
+        &self,
+        index: usize,
+        input: ShardInput,
+        mut writes: OwnWrites<'_>,
+    ) -> bool {
+        let (now, mut replies) = (self.clock.now(), Vec::new());
+        self.step_shard_writing(now, index, input, (&mut replies, writes.as_deref_mut()));
         if self.wants_end_turn(index) {
-            self.step_shard(index, ShardInput::EndTurn);
+            self.step_shard_writing(now, index, ShardInput::EndTurn, (&mut replies, writes));
         }
+        self.deliver(&mut replies);
         self.wants_commit(index)
     }
 
@@ -46,29 +49,40 @@ impl Hub {
         input: ShardInput,
         replies: &mut Vec<ShardReply>,
     ) {
-        let immediate = self.step_once(now, index, input, replies);
-        self.execute(index, immediate, replies);
+        self.step_shard_writing(now, index, input, (replies, None));
     }
 
-    /// Does what needs no queue, and whatever follows from it.
-    fn execute(&self, index: usize, mut immediate: Vec<Immediate>, replies: &mut Vec<ShardReply>) {
-        while !immediate.is_empty() {
-            let mut follow = Vec::new();
-            for operation in immediate {
-                if let Some(done) = self.execute_now(index, operation) {
-                    // The write may have taken long, so the clock is read again.
-                    let (now, input) = (self.clock.now(), ShardInput::Disk(done));
-                    follow.extend(self.step_once(now, index, input, replies));
-                }
+    /// The same for a caller that takes the urgent writes too.
+    pub(crate) fn step_shard_writing(
+        &self,
+        now: Now,
+        index: usize,
+        input: ShardInput,
+        (replies, writes): (&mut Vec<ShardReply>, OwnWrites<'_>),
+    ) {
+        let pinned = self.step_and(now, index, input, (replies, writes), |_shard| ());
+        self.finish_reads(now, index, pinned, replies);
+    }
+
+    /// Makes a write that a step has left to the caller. Returns the shard that is to be told, and what.
+    pub(crate) fn write(&self, write: InlineWrite) -> (usize, DiskDone) {
+        let pool = self.pool.get().expect("the write is of this pool");
+        pool.execute_inline(write)
+    }
+
+    /// Tells a shard of the reads that have needed no disk, and of those that follow from them.
+    fn finish_reads(
+        &self,
+        now: Now,
+        index: usize,
+        mut pinned: Vec<DiskDone>,
+        replies: &mut Vec<ShardReply>,
+    ) {
+        while !pinned.is_empty() {
+            for done in std::mem::take(&mut pinned) {
+                let input = ShardInput::Disk(done);
+                pinned.extend(self.step_and(now, index, input, (replies, None), |_shard| ()));
             }
-            immediate = follow;
-        }
-    }
-
-    fn execute_now(&self, index: usize, operation: Immediate) -> Option<DiskDone> {
-        match operation {
-            Immediate::Done(done) => Some(done),
-            Immediate::Urgent(request) => self.pool.get()?.execute_inline(index, request),
         }
     }
 
@@ -84,32 +98,22 @@ impl Hub {
         let mut next = Vec::new();
         let input = ShardInput::Committed(frame);
         let seal = |shard: &mut Shard| next = shard.seal();
-        let immediate = self.step_and(now, index, input, replies, seal);
-        self.execute(index, immediate, replies);
+        let pinned = self.step_and(now, index, input, (replies, None), seal);
+        self.finish_reads(now, index, pinned, replies);
         next
     }
 
-    fn step_once(
-        &self,
-        now: Now,
-        index: usize,
-        input: ShardInput,
-        replies: &mut Vec<ShardReply>,
-    ) -> Vec<Immediate> {
-        self.step_and(now, index, input, replies, |_shard| ())
-    }
-
     /// Steps a shard under its lock, then does something else there, and passes on what the shard wants. Disk
-    /// operations are queued before the lock is released, so that those of one log stay in order; what needs no queue is
-    /// returned.
+    /// operations are queued before the lock is released, so that those of one log stay in order. Returns the reads that
+    /// have needed no disk.
     fn step_and(
         &self,
         now: Now,
         index: usize,
         input: ShardInput,
-        replies: &mut Vec<ShardReply>,
+        (replies, writes): (&mut Vec<ShardReply>, OwnWrites<'_>),
         then: impl FnOnce(&mut Shard),
-    ) -> Vec<Immediate> {
+    ) -> Vec<DiskDone> {
         let Some(mut shard) = self.shard(index) else {
             return Vec::new();
         };
@@ -130,7 +134,8 @@ impl Hub {
             ..ShardOutputs::default()
         };
         shard.step(now, input, &mut outputs);
-        let immediate = self.submit(index, std::mem::take(&mut outputs.disk), &outputs.hurried);
+        let requests = std::mem::take(&mut outputs.disk);
+        let pinned = self.submit(index, requests, &outputs.hurried, writes);
         then(&mut shard);
         // Before anybody else steps the shard: older wishes must not take the place of newer ones.
         let wants_commit = self.note_wishes(index, &shard);
@@ -147,7 +152,7 @@ impl Hub {
         if wants_commit && !is_of_a_turn {
             self.journal.mark();
         }
-        immediate
+        pinned
     }
 
     /// Queues the messages that those of a later step must not overtake: pushes, and reports to the controller or to a
@@ -177,39 +182,31 @@ impl Hub {
         pushed_to
     }
 
-    /// Queues operations, but for those that need no queue.
+    /// Queues operations. Returns the reads of what the page cache has, which need no queue.
     fn submit(
         &self,
         index: usize,
-        requests: Vec<DiskRequest>,
+        mut requests: Vec<DiskRequest>,
         hurried: &[LogId],
-    ) -> Vec<Immediate> {
-        let mut immediate = Vec::new();
+        writes: OwnWrites<'_>,
+    ) -> Vec<DiskDone> {
+        let mut pinned = Vec::new();
         let Some(pool) = self
             .pool
             .get()
             .filter(|_| !requests.is_empty() || !hurried.is_empty())
         else {
-            return immediate;
+            return pinned;
         };
-        let mut queued = Vec::with_capacity(requests.len());
         let written_bytes = written_bytes(&requests);
         self.journal
             .segments_grow(written_bytes + new_files(&requests) * FILE_BYTES);
         self.services.note_writes(written_bytes);
-        for request in requests {
-            if matches!(request.op, DiskOp::Write { urgent: true, .. }) {
-                immediate.push(Immediate::Urgent(request));
-            } else if let Some(done) = pool.pin(&request) {
-                immediate.push(Immediate::Done(done));
-            } else {
-                queued.push(request);
-            }
+        requests.retain(|request| pool.pin(request).map(|done| pinned.push(done)).is_none());
+        if !requests.is_empty() || !hurried.is_empty() {
+            pool.submit_or_begin(index, requests, hurried, writes);
         }
-        if !queued.is_empty() || !hurried.is_empty() {
-            pool.submit(index, queued, hurried);
-        }
-        immediate
+        pinned
     }
 
     /// Takes what a shard has for the journal.

@@ -40,7 +40,7 @@ impl Hub {
                 .wishes
                 .get(index)
                 .is_some_and(|wishes| wishes.deadline.load(Ordering::Relaxed) <= now.mono.0);
-            wants_commit |= due && self.take_turn(index, ShardInput::Tick);
+            wants_commit |= due && self.take_turn(index, ShardInput::Tick, None);
         }
         wants_commit
     }

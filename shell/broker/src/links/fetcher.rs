@@ -12,6 +12,7 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Registry, Token};
 
 use super::{EVENTS_PER_TURN, Links};
+use crate::hub::OwnWrites;
 
 /// The links to other leaders.
 pub(crate) struct Fetcher {
@@ -49,7 +50,7 @@ impl Fetcher {
     }
 
     /// Reads what has come, without waiting, and steps the shards with it. Returns whether they want a commit.
-    pub(crate) fn read(&mut self, now: Mono) -> bool {
+    pub(crate) fn read(&mut self, now: Mono, mut writes: OwnWrites<'_>) -> bool {
         if !self.is_ready && self.due.is_none_or(|due| now < due) {
             return false;
         }
@@ -64,7 +65,8 @@ impl Fetcher {
         while let Some(message) = self.links.outbox.pop_front() {
             // Only the control thread's connections tell the quorum who is alive.
             if let Message::Shard(shard, input) = message {
-                wants_commit |= self.links.hub.take_turn(usize::from(shard.0), input);
+                let (hub, writes) = (&self.links.hub, writes.as_deref_mut());
+                wants_commit |= hub.take_turn(usize::from(shard.0), input, writes);
             }
         }
         wants_commit
