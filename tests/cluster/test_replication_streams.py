@@ -1,4 +1,4 @@
-"""Leaders send batches without being asked, and one thread reads, commits and answers while the load is small."""
+"""Leaders send batches without being asked, and one thread reads, commits and answers a small round."""
 
 import os
 import signal
@@ -10,7 +10,6 @@ from pathlib import Path
 import pytest
 from confluent_kafka.admin import NewTopic
 
-from bench_tool.benching import OK, Bench
 from support import raw, wire
 from support.clusters import Cluster
 from support.commands import command
@@ -118,10 +117,6 @@ def thread_of(node: Node, name: str) -> list[Path]:
     return [task for task, its in of_threads(node.pid, "comm").items() if its == name]
 
 
-def run_ns(task: Path) -> int:
-    return int((task / "schedstat").read_text().split()[0])
-
-
 @pytest.mark.parametrize("cores", ["2", "32"])
 def test_clients_are_answered_while_the_write_of_their_event_loop_hangs(cluster: Cluster, cores: str):
     cluster.start(PATIENT | {"chronik.cores": cores})
@@ -144,29 +139,3 @@ def test_clients_are_answered_while_the_write_of_their_event_loop_hangs(cluster:
         return writer in loops
 
     wait_until("a write of the event loop", PATIENCE_S, hangs_in_the_loop)
-
-
-@pytest.mark.alone
-def test_event_loops_get_their_own_threads_only_under_load(cluster: Cluster):
-    cluster.start({"chronik.cores": "8"})
-    cluster.create_topic("t", 3)
-    cluster.create(NewTopic("heavy", 1, 1))
-    node = cluster.leader("heavy")
-    _first, *others = thread_of(node, "loop")
-    with Writer(cluster, "t", 100) as writer:
-
-        def running() -> list[bool]:
-            before = [run_ns(task) for task in others]
-            writer.wait_for_progress()
-            return [run_ns(task) > was for task, was in zip(others, before)]
-
-        for _ in range(2):
-            wait_until("one thread", PATIENCE_S, lambda: not any(running()))
-            heavy = "--topic heavy --driver native --connections 24 --pipeline 64 --warmup 0s -d 1h"
-            load = Bench("-b", node.bootstrap, *heavy.split())
-            try:
-                wait_until("all threads", PATIENCE_S, lambda: all(running()))
-            finally:
-                load.interrupt()
-            assert "100.00 % succeeded" in load.wait().expect(OK).out
-    writer.check()

@@ -41,4 +41,4 @@ pub use obstacle::Obstacle;
 pub use peers::{Peers, PeersConfig, PeersOutput};
 pub use remote::{Remote, RemoteConfig, RemoteOutput, unlisted_source};
 pub use start::{Start, StartError, Started, seed};
-pub use threads::{ThreadChoice, Threads};
+pub use threads::Threads;

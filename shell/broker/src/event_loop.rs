@@ -24,7 +24,6 @@ pub(crate) mod receive;
 mod requests;
 mod shards;
 mod standby;
-pub(crate) mod threads;
 mod tunnels;
 pub(crate) mod undelivered;
 
@@ -57,10 +56,10 @@ use tunnels::{FIRST_TUNNEL, Tunnels};
 
 const WAKER: Token = Token(usize::MAX);
 const FETCHER: Token = Token(usize::MAX - 1);
-/// Tokens from here on are the polls of other loops that this loop's thread serves.
-const FIRST_NESTED_LOOP: usize = usize::MAX / 4 * 3;
 /// Tokens from here on are listeners, those below tunnels, handshakes and connections.
 const FIRST_LISTENER: usize = usize::MAX / 2;
+/// Sockets that one turn hears of.
+const EVENTS_PER_TURN: usize = 1024;
 /// Bytes of one read.
 const READ_BYTES: usize = 64 << 10;
 /// What was read of several connections is handed over together.
@@ -80,7 +79,7 @@ pub(crate) struct LoopConfig {
     pub(crate) data_dir: PathBuf,
 }
 
-/// A share of the connections, which one thread serves at a time.
+/// A share of the connections, which its own thread serves, or else its standby.
 pub(crate) struct EventLoop {
     config: LoopConfig,
     hub: Arc<Hub>,
@@ -131,10 +130,6 @@ pub(crate) struct EventLoop {
     /// The server stops: no request is read, and those in flight are still answered.
     draining: bool,
     stopped: bool,
-    /// The first loop's thread wants to serve this loop too.
-    is_recalled: bool,
-    /// That thread serves it, and its poll may have events.
-    has_events: bool,
 }
 
 impl EventLoop {
@@ -179,8 +174,6 @@ impl EventLoop {
             last_begin: now,
             draining: false,
             stopped: false,
-            is_recalled: false,
-            has_events: false,
         }
     }
 
@@ -213,15 +206,18 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Says that the loop is about to sleep, and returns for how long it may; `None` for no limit.
-    fn rest(&mut self) -> Option<Duration> {
+    /// Sleeps until there is work, and handles what has come. [`EventLoop::end_requests`] follows.
+    fn begin_turn(&mut self, events: &mut Events, writes: OwnWrites<'_>) -> Now {
+        self.wait(events);
+        let now = self.hub.clock.now();
+        self.handle_events(now, events, writes);
+        now
+    }
+
+    fn wait(&mut self, events: &mut Events) {
         let timeout = self.timeout();
         self.counters.parking(self.last_turn);
         self.handle.beat.rest();
-        timeout
-    }
-
-    fn wait(&mut self, events: &mut Events, timeout: Option<Duration>) {
         match self.poll.poll(events, timeout) {
             Ok(()) => {}
             // After a pause of the process, the links are read before their timers fire.
@@ -235,7 +231,7 @@ impl EventLoop {
         }
     }
 
-    /// Begins a turn: handles messages, sockets and timers.
+    /// Handles messages, sockets and timers.
     fn handle_events(&mut self, now: Now, events: &Events, writes: OwnWrites<'_>) {
         self.counters.woke(now.mono);
         self.handle.beat.work();
@@ -245,7 +241,6 @@ impl EventLoop {
             match event.token() {
                 WAKER => {}
                 FETCHER => self.fetcher.iter_mut().for_each(|it| it.is_ready = true),
-                Token(token) if token >= FIRST_NESTED_LOOP => {}
                 Token(token) if token >= FIRST_LISTENER => self.accept(now, token - FIRST_LISTENER),
                 Token(token) if token >= FIRST_TUNNEL => {
                     self.tunnels.ready(token - FIRST_TUNNEL, event)
@@ -293,8 +288,7 @@ impl EventLoop {
 
     /// Whether the end of the last turn has made work for another, as closing a connection does.
     fn has_work(&self) -> bool {
-        self.has_events
-            || !self.unread.is_empty()
+        !self.unread.is_empty()
             || !self.dirty.is_empty()
             || self.touched.contains(&true)
             || self.asks.iter().any(|asks| !asks.is_empty())
@@ -338,7 +332,6 @@ impl EventLoop {
                 }
             }
             LoopMessage::Commit => self.touched.fill(true),
-            LoopMessage::Recall => self.is_recalled = true,
             LoopMessage::Found(host, found) => self.tunnels.found(&host, &found),
             LoopMessage::CloseStalled => self.close_stalled(now),
             LoopMessage::Drain => {

@@ -68,8 +68,6 @@ pub(crate) enum LoopMessage {
     WakeShard(usize),
     /// The loop is to take a turn, and to look whether a commit is due.
     Commit,
-    /// The loop is to leave its thread for that of the first loop.
-    Recall,
     /// Somebody waits for memory: close what holds some and does not move.
     CloseStalled,
     /// Metadata was published.

@@ -13,14 +13,9 @@ use crate::hub::OwnWrites;
 use crate::links::fetcher::Fetcher;
 
 impl EventLoop {
-    /// The requests of the turn are all in: the shards get them, and begin their urgent writes. Returns whether they
+    /// The requests of the turn are all in: the shards get them, and begin their urgent writes. Describes the turn if they
     /// want a commit.
-    pub(super) fn end_requests(
-        &mut self,
-        now: Now,
-        turn: &mut LoopTurn,
-        mut writes: OwnWrites<'_>,
-    ) -> bool {
+    pub(super) fn end_requests(&mut self, now: Now, mut writes: OwnWrites<'_>) -> Option<LoopTurn> {
         let mut wants_commit = false;
         self.hand_over(now);
         self.serve_tunnels(now);
@@ -39,9 +34,12 @@ impl EventLoop {
         for observation in self.frontend.take_observations() {
             observe(&self.counters, observation);
         }
-        turn.requests += std::mem::take(&mut self.asked);
-        turn.has_unread |= !self.unread.is_empty() || self.fetcher.iter().any(Fetcher::has_unread);
-        wants_commit
+        let turn = LoopTurn {
+            event_loop: self.config.index,
+            requests: std::mem::take(&mut self.asked),
+            has_unread: !self.unread.is_empty() || self.fetcher.iter().any(Fetcher::has_unread),
+        };
+        wants_commit.then_some(turn)
     }
 
     /// Sends all output, each connection's with as few writes as it takes.

@@ -1,33 +1,38 @@
-//! The thread of an event loop makes small writes itself, and a standby serves its loops if one is late (rule J25).
+//! The thread of an event loop makes small writes itself, and a standby serves the loop if one is late (rule J25).
 //!
 //! ```text
 //! loop      read - append - send pushes - write ......................... - reply, report
-//! standby                                       look - look - serves the loops -
+//! standby                                       look - look - serves the loop --
 //! ```
 //!
 //! The writes are small commits, and the segments of lazy logs. Either can hang, and a node that answers nobody meanwhile
 //! can not send its clients to the next leader.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, Thread};
 use std::time::Duration;
 
+use chronik_model::Now;
+use chronik_node::ShardInput;
 use chronik_runtime::freeze::{Beat, Role};
 use chronik_runtime::log;
 use chronik_runtime::sync::{lock, try_lock};
+use mio::Events;
 
-use super::threads::Loops;
+use super::{EVENTS_PER_TURN, EventLoop};
 use crate::hub::{Hub, LoopMessage};
 use crate::journal::Permit;
 
-/// The standby takes the loops when it finds the same write twice, this far apart.
+/// The standby takes the loop when it finds the same write twice, this far apart.
 const LOOK_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Loops that one of two threads serves.
+type Held<'a> = MutexGuard<'a, EventLoop>;
+
+/// A loop that one of two threads serves.
 struct Shared {
-    /// Their own thread unlocks them only while it writes.
-    loops: Mutex<Loops>,
+    /// Its own thread unlocks it only while it writes.
+    event_loop: Mutex<EventLoop>,
     index: usize,
     hub: Arc<Hub>,
     /// Counts the beginnings and the ends of those writes, so it is odd during one.
@@ -37,58 +42,65 @@ struct Shared {
     has_ended: AtomicBool,
 }
 
-/// Serves the loops until they are told to stop.
-pub(super) fn run(loops: Loops) -> Loops {
-    let shared = Shared {
-        index: loops.index(),
-        hub: Arc::clone(&loops.hub),
-        loops: Mutex::new(loops),
-        writes: AtomicU64::new(0),
-        is_parked: AtomicBool::new(false),
-        has_ended: AtomicBool::new(false),
-    };
-    // The standby keeps the loop's own beat going, so the freeze detector needs another one for the write.
-    let write = Beat::default().watch_as(format!("loop-{}-write", shared.index), Role::Vital);
-    thread::scope(|scope| {
-        let builder = thread::Builder::new().name("standby".to_owned());
-        match builder.spawn_scoped(scope, || shared.stand_by(&write)) {
-            Ok(standby) => {
-                shared.serve(standby.thread());
-                shared.has_ended.store(true, Ordering::SeqCst);
-                standby.thread().unpark();
+impl EventLoop {
+    /// Serves the loop on the calling thread until it is told to stop.
+    pub(crate) fn run(self) {
+        let index = self.config.index;
+        let _watched = (self.handle.beat).watch_as(format!("loop-{index}"), Role::Vital);
+        // The standby keeps that beat going, so the freeze detector needs another one for the write.
+        let write = Beat::default().watch_as(format!("loop-{index}-write"), Role::Vital);
+        let shared = Shared {
+            index,
+            hub: Arc::clone(&self.hub),
+            event_loop: Mutex::new(self),
+            writes: AtomicU64::new(0),
+            is_parked: AtomicBool::new(false),
+            has_ended: AtomicBool::new(false),
+        };
+        thread::scope(|scope| {
+            let builder = thread::Builder::new().name("standby".to_owned());
+            match builder.spawn_scoped(scope, || shared.stand_by(&write)) {
+                Ok(standby) => {
+                    shared.serve(standby.thread());
+                    shared.has_ended.store(true, Ordering::SeqCst);
+                    standby.thread().unpark();
+                }
+                Err(error) => {
+                    log!(WARN, %error, "no thread for an event loop's standby: small requests take longer");
+                    shared.serve_without_writes(&mut lock(&shared.event_loop), || true);
+                }
             }
-            Err(error) => {
-                log!(WARN, %error, "no thread for an event loop's standby: small requests take longer");
-                shared.serve_without_writes(&mut lock(&shared.loops), || true);
-            }
-        }
-    });
-    (shared.loops.into_inner()).unwrap_or_else(PoisonError::into_inner)
+        });
+    }
 }
 
 impl Shared {
     fn serve(&self, standby: &Thread) {
-        let mut loops = lock(&self.loops);
+        let (mut own, mut events) = (
+            lock(&self.event_loop),
+            Events::with_capacity(EVENTS_PER_TURN),
+        );
         let (mut writes, mut done) = (Vec::new(), Vec::new());
-        while !loops.is_stopped() {
-            let mut now = loops.begin_turn(Some(&mut writes));
+        while !own.stopped {
+            let mut now = own.begin_turn(&mut events, Some(&mut writes));
             loop {
-                let turn = loops.end_requests(now, Some(&mut writes));
+                let turn = own.end_requests(now, Some(&mut writes));
                 while !writes.is_empty() {
-                    self.begin_write(loops, standby);
+                    self.begin_write(own, standby);
                     // No shard is told before all have returned: this thread would keep its replies during a later write.
                     done.extend(writes.drain(..).map(|it| self.hub.write(it)));
-                    loops = self.end_write();
-                    now = loops.written(&mut done, &mut writes);
+                    (own, now) = self.end_write();
+                    for (shard, done) in done.drain(..) {
+                        own.step_shard(now, shard, ShardInput::Disk(done), Some(&mut writes));
+                    }
                 }
                 let permit = turn.and_then(|turn| self.hub.journal.ask(Some(turn)));
-                loops.send(now);
+                own.send_output(now);
                 let Some(permit) = permit else { break };
-                loops = self.commit(permit, loops, standby);
-                now = loops.take_messages();
+                (own, now) = self.commit(permit, own, standby);
+                own.take_messages(now);
             }
-            loops.finish_turn(now);
-            loops.review_threads(now);
+            own.finish_turn(now);
         }
     }
 
@@ -96,38 +108,40 @@ impl Shared {
     fn commit<'a>(
         &'a self,
         permit: Permit<'_>,
-        loops: MutexGuard<'a, Loops>,
+        own: Held<'a>,
         standby: &Thread,
-    ) -> MutexGuard<'a, Loops> {
-        let mut held = Some(loops);
+    ) -> (Held<'a>, Now) {
+        let mut held = Some(own);
         permit.commit(&mut || {
-            let mut loops = held.take().expect("a commit has one write");
-            let now = loops.take_messages();
-            loops.send(now);
-            self.begin_write(loops, standby);
+            let mut own = held.take().expect("a commit has one write");
+            let now = self.hub.clock.now();
+            own.take_messages(now);
+            own.send_output(now);
+            self.begin_write(own, standby);
         });
-        held.unwrap_or_else(|| self.end_write())
+        held.map_or_else(|| self.end_write(), |own| (own, self.hub.clock.now()))
     }
 
-    /// Unlocks the loops, so that the standby can take them.
-    fn begin_write(&self, loops: MutexGuard<'_, Loops>, standby: &Thread) {
-        loops.count_as_busy(self.hub.clock.now(), false);
-        drop(loops);
+    /// Unlocks the loop, so that the standby can take it. A write does not count as its work.
+    fn begin_write(&self, own: Held<'_>, standby: &Thread) {
+        own.counters.parking(self.hub.clock.mono());
+        drop(own);
         self.writes.fetch_add(1, Ordering::SeqCst);
         if self.is_parked.load(Ordering::SeqCst) {
             standby.unpark();
         }
     }
 
-    fn end_write(&self) -> MutexGuard<'_, Loops> {
+    fn end_write(&self) -> (Held<'_>, Now) {
         self.writes.fetch_add(1, Ordering::SeqCst);
-        let loops = try_lock(&self.loops).unwrap_or_else(|| {
-            // The standby has the loops, and may sleep in them.
+        let own = try_lock(&self.event_loop).unwrap_or_else(|| {
+            // The standby has the loop, and may sleep in it.
             self.begin_another_turn();
-            lock(&self.loops)
+            lock(&self.event_loop)
         });
-        loops.count_as_busy(self.hub.clock.now(), true);
-        loops
+        let now = self.hub.clock.now();
+        own.counters.woke(now.mono);
+        (own, now)
     }
 
     fn stand_by(&self, write: &Beat) {
@@ -140,12 +154,12 @@ impl Shared {
                 continue;
             }
             if writes % 2 == 1
-                && let Some(mut loops) = try_lock(&self.loops)
+                && let Some(mut own) = try_lock(&self.event_loop)
             {
                 write.work();
                 // The loop's thread may not have asked for the commit of its turn yet.
                 self.begin_another_turn();
-                self.serve_without_writes(&mut loops, is_same);
+                self.serve_without_writes(&mut own, is_same);
                 write.rest();
             }
             // The flag comes before the last look: a write that begins after that finds it.
@@ -158,14 +172,15 @@ impl Shared {
     }
 
     /// Leaves all writes to the journal's thread and the disk pool.
-    fn serve_without_writes(&self, loops: &mut Loops, goes_on: impl Fn() -> bool) {
-        while goes_on() && !loops.is_stopped() {
-            let now = loops.begin_turn(None);
-            if loops.end_requests(now, None).is_some() {
+    fn serve_without_writes(&self, own: &mut EventLoop, goes_on: impl Fn() -> bool) {
+        let mut events = Events::with_capacity(EVENTS_PER_TURN);
+        while goes_on() && !own.stopped {
+            let now = own.begin_turn(&mut events, None);
+            if own.end_requests(now, None).is_some() {
                 self.hub.journal.mark();
             }
-            loops.send(now);
-            loops.finish_turn(now);
+            own.send_output(now);
+            own.finish_turn(now);
         }
     }
 

@@ -37,7 +37,6 @@ use super::state::StateCounter;
 use super::{
     Failure, Program, Running, cluster, disk_failure, health, logins, obstacles, overruled, ports,
 };
-use crate::event_loop::threads::{LoopThread, threads};
 use crate::event_loop::{EventLoop, LoopConfig};
 use crate::hub::{Hub, HubEvent, LoopHandle};
 use crate::journal::{Journal, JournalHandle};
@@ -385,12 +384,12 @@ fn start_loops(
             first.fetch_with(fetcher).map_err(broken)?;
         }
     }
-    let run = |work: LoopThread| {
+    let run = |event_loop: EventLoop| {
         let hub = Arc::clone(hub);
         spawn("loop", move || {
-            work();
+            event_loop.run();
             hub.event(HubEvent::LoopEnded);
         })
     };
-    threads(loops).into_iter().map(run).collect()
+    loops.into_iter().map(run).collect()
 }
