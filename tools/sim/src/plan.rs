@@ -26,7 +26,7 @@ pub enum FaultKind {
     Io,
     /// No space for segments, for a while.
     Full,
-    /// The disk takes 10 to 1,000 times as long, for a while.
+    /// The disk takes 10 to 1,000 times as long, for a while. A single broker also writes no checkpoint until its journal is full.
     Slow,
     /// A byte of a sealed segment turns over.
     Rot,

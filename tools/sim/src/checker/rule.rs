@@ -451,7 +451,7 @@ impl Rule {
             Self::Protocol => (
                 "protocol",
                 "Every reply decodes, carries its request's correlation id, and gives errors that its \
-                 API may give.",
+                 API may give. The pushes of a replication stream keep their order.",
             ),
             Self::Replica => (
                 "replica invariant",

@@ -6,6 +6,7 @@ use bytes::{Bytes, BytesMut};
 use chronik_model::Mono;
 use chronik_node::{ConnectionId, FrameError, FrameLimits, FrameReader, ReplyPieces, SocketState};
 
+use super::pushes::Pushed;
 use crate::network::{Piece, WireId};
 
 /// One connection.
@@ -21,6 +22,8 @@ pub(super) struct Door {
     last_received: Mono,
     /// Replies with records that are on their way, each with when it was sent. They hold their memory until they arrive.
     pub(super) unsent: VecDeque<(Mono, ReplyPieces)>,
+    /// Of the last push that had batches.
+    pub(super) pushed: Vec<Pushed>,
 }
 
 /// What a read of a connection gives.
@@ -82,6 +85,7 @@ impl Doors {
             scratch: BytesMut::new(),
             last_received: Mono(0),
             unsent: VecDeque::new(),
+            pushed: Vec::new(),
         });
         (u16::try_from(frontend).unwrap_or(u16::MAX), id)
     }

@@ -37,6 +37,8 @@ impl Host {
             FaultKind::Full => self.fill(stage, until, number, &mut rng),
             FaultKind::Slow => {
                 self.disk_factor = [10, 100, 1_000][draw(&mut rng, 3)];
+                // In a cluster a full journal is a reason to demote the broker.
+                self.holds_checkpoints = self.setup.brokers == 1;
                 self.ends(stage, until, number);
             }
             FaultKind::Rot => return self.rot(stage, &mut rng),
@@ -182,6 +184,7 @@ impl Host {
     pub(crate) fn heal(&mut self, stage: &mut Stage) {
         self.sickness = Sickness::default();
         self.relieve(stage, FaultKind::Slow);
+        self.holds_checkpoints = false;
         self.relieve(stage, FaultKind::Full);
         self.disk.faults().once.clear();
         self.ambush = None;

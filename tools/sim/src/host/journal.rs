@@ -45,6 +45,11 @@ impl Journal {
         self.commits.has_failed() || (is_idle && !shards.iter().any(Shard::wants_commit))
     }
 
+    /// Whether frames wait for a trim.
+    pub(super) fn is_full(&self) -> bool {
+        self.commits.waiting().lacks_room(self.commits.ring())
+    }
+
     pub(super) fn is_writing(&self) -> bool {
         !self.commits.has_failed() && !self.commits.underway().is_empty()
     }
@@ -206,12 +211,11 @@ impl Node {
             let wanted = DirectoryInput::TrimWanted(start);
             self.tell_directory(stage, moment, From::Journal, wanted);
         }
-        let commits = &self.journal.commits;
-        if commits.waiting().lacks_room(commits.ring()) {
+        if self.journal.is_full() {
             stage.count("journal-stuck");
         }
         let has_open_frames = || self.shards.iter().any(Shard::wants_commit);
-        let outlook = commits.outlook(has_open_frames);
+        let outlook = self.journal.commits.outlook(has_open_frames);
         self.tell_journal(stage, moment, Input::Done(outlook));
     }
 

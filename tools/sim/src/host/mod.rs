@@ -18,6 +18,7 @@ mod memory;
 mod node;
 mod pool;
 mod process;
+mod pushes;
 mod remote;
 mod rot;
 mod sickness;
@@ -94,6 +95,8 @@ pub struct Host {
     rotten: Vec<Rot>,
     /// Everything on the disk takes this many times as long.
     disk_factor: u64,
+    /// No checkpoint is written until the journal is full, or the faults end.
+    holds_checkpoints: bool,
     /// Times of the disk, and what of its work is lost.
     disk_rng: Rng,
     schedule_rng: Rng,
@@ -153,6 +156,7 @@ impl Host {
             backup: None,
             rotten: Vec::new(),
             disk_factor: 1,
+            holds_checkpoints: false,
             disk_rng: seed.stream(Purpose::Disk, id.0),
             schedule_rng: seed.stream(Purpose::Schedule, id.0),
             product_rng: seed.stream(Purpose::Product, id.0),
@@ -272,6 +276,7 @@ impl Host {
     }
 
     /// Something of one of its lives is due.
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of event")]
     pub(crate) fn happen(&mut self, stage: &mut Stage, life: u32, event: HostEvent) {
         if life != self.life {
             return;
@@ -342,6 +347,10 @@ impl Host {
                 if let Some(input) = node.take_for_directory(line) {
                     node.step_directory(stage, &moment, input);
                 }
+            }
+            HostEvent::CheckpointEnd if self.holds_checkpoints => {
+                self.holds_checkpoints = !node.journal.is_full() && node.ending == Ending::No;
+                moment.at(stage, stage.now.plus_ms(50), event);
             }
             HostEvent::CheckpointEnd => node.checkpoint_end(stage, &moment, &mut self.disk),
             HostEvent::MarkEnd => node.mark_end(stage, &moment, &mut self.disk),

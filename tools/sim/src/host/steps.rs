@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, mutant};
+use chronik_model::ErrorCode;
 use chronik_node::{
     Ballot, DirectoryInput, FrontendInput, FrontendOutput, Message, PartitionAnswer, PeersInput,
     QuorumInput, RemoteInput, ShardInput, ShardOutputs, ShardReply,
@@ -87,11 +87,10 @@ impl Node {
                     }
                     self.tell_shard(stage, moment, from, shard.0, input);
                 }
+                Message::Frontend(frontend, push @ FrontendInput::Push(..)) => {
+                    self.push(stage, moment, (from, frontend.0), push);
+                }
                 Message::Frontend(frontend, input) => {
-                    let is_push = matches!(input, FrontendInput::Push(..));
-                    // Only the messages of one sender keep their order.
-                    let strays = mutant!(PushesOvertake) && is_push && self.delays.overtakes();
-                    let from = if strays { From::Journal } else { from };
                     self.tell_frontend(stage, moment, (from, frontend.0), input);
                 }
                 Message::Status(..) => {}
@@ -246,6 +245,9 @@ impl Node {
     ) {
         if matches!(input, FrontendInput::View(_)) {
             self.tell_of_view(stage, moment);
+        }
+        if let FrontendInput::Push(id, frame) = &input {
+            self.check_push(stage, moment, (frontend, *id), frame);
         }
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
