@@ -42,7 +42,7 @@ pub use metadata_log::{
 };
 pub use peers::{FetchKind, Levels, LinkId, Peer, PeerTicket, PeersInput, Roster, below_level};
 pub use permissions::Permissions;
-pub use quorum::{Echo, Greeting, Pong, QuorumInput, Sign, SnapshotWritten, micros};
+pub use quorum::{DiskLap, Echo, Greeting, Pong, QuorumInput, Sign, SnapshotWritten, micros};
 pub use registry::{RegistryAnswer, RegistryQuestion};
 pub use remote::RemoteInput;
 pub use requests::{

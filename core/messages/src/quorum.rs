@@ -117,14 +117,27 @@ pub struct Pong {
 /// What shards and peers tell the quorum about the health of nodes.
 #[derive(Debug)]
 pub enum Sign {
-    /// In the last 100 ms the records of a shard waited this long for the journal, which took so many bytes.
-    Disk(Duration, u64),
+    /// What the disk has done for a shard in the last 100 ms.
+    Disk(DiskLap),
     /// A shard refuses records for lack of space, or takes them again.
     Full(ShardId, bool),
     /// The answer to [`crate::PeersInput::Probe`], for each node with a ping since the last one.
     Echoes(Vec<(NodeId, Echo)>),
     /// The answer to [`crate::ShardInput::Awaits`], if it is yes.
     HeldBack(NodeId),
+}
+
+/// See [`Sign::Disk`].
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct DiskLap {
+    /// How long records waited for the journal, or for one long operation on a segment.
+    pub wait: Duration,
+    /// How long they waited for writes and syncs of segments, with those before them.
+    pub segment_wait: Duration,
+    /// What it made durable.
+    pub durable_bytes: u64,
+    /// What it was writing at the end.
+    pub writing_bytes: u64,
 }
 
 /// What came of the last ping.

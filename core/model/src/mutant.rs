@@ -202,6 +202,7 @@ mod chosen {
         TurnGivenTwice: "the controller grants the turn to stop while another node has it",
         RollCallSkipped: "a voter that has just started is trusted to have all entries that it had confirmed",
         SlowByItself: "a node is set aside for a slow disk although the others are as slow",
+        LoadTakenForSlowness: "a node is set aside for the time that records and pings wait in its own queue",
         ComplaintIgnored: "a voter keeps a silent controller for which the records of another broker wait",
         SilentByItself: "a node counts as silent although the others are too",
         OneWitnessSuffices: "a node is set aside on the word of one other node",

@@ -155,7 +155,7 @@ fn of_aside(NodeId(node): NodeId, aside: &Aside) -> (Severity, String) {
     let [own, others] = [aside.own_us, aside.others_us].map(|us| f64::from(us) / 1e3);
     let why = match aside.sickness {
         Sickness::SlowDisk => format!(
-            "records wait {own:.0} ms for its disk, and {others:.1} ms on other nodes. Check the disk"
+            "its disk takes {own:.0} ms for a write, and those of other nodes {others:.1} ms. Check the disk"
         ),
         Sickness::SlowAnswers => format!(
             "it answers after {own:.0} ms, and other nodes after {others:.1} ms. Check its CPU, memory and network"

@@ -3,6 +3,9 @@
 //! It counts in ticks of the quorum, so a pause of this process is one tick. Other brokers are pinged with each tick, but
 //! only while this one writes or a node is set aside.
 //!
+//! The time that records wait behind others says nothing of the disk. So a disk has taken no longer than it needs for one
+//! large batch, at the rate that it achieves.
+//!
 //! A broker finds nothing quicker than its own longest pause. On a busy machine two nodes may run at the same times, and
 //! would find each other quick and the third slow.
 
@@ -14,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use chronik_controller::{PeerReading, Readings, Waits};
-use chronik_messages::{Echo, ShardId, micros};
+use chronik_messages::{DiskLap, Echo, ShardId, micros};
 use chronik_model::{NodeId, mutant};
 
 use series::Series;
@@ -26,12 +29,15 @@ const BUSY_TICKS: u64 = 20;
 const REPORT_TICKS: u64 = 3;
 /// A disk is slow for 1.2 s before that has lasted.
 const LASTING_LAPS: usize = 12;
+/// A batch of the largest size that topics take by default. The wait for more bytes than these is a queue.
+const BATCH_BYTES: u64 = 1 << 20;
 /// An answer counts for each tick that it took, up to a limit: one pause has not lasted, and three have.
 const LASTING_ANSWERS: usize = 8;
 const TICKS_PER_ANSWER: u32 = 3;
 /// A node is silent once a ping is unanswered at so many ticks. Shards are asked about it one tick earlier.
 const SILENT_TICKS: u32 = 3;
-/// It must also have been silent for so many times this broker's own longest pause, and the longest answer of most others.
+/// It must also have been silent for so many times this broker's own longest pause, its own longest answer, and
+/// that of most others.
 const SILENT_TIMES: u32 = 5;
 /// Another broker's word that records wait for a node counts for so many ticks.
 const COMPLAINT_TICKS: u64 = 10;
@@ -44,9 +50,13 @@ pub(super) struct Observer {
     busy_until: u64,
     full: BTreeSet<ShardId>,
     disk: Series,
+    /// The waits for segments. They make nobody slow, but show that this disk is not quick.
+    segments: Series,
     /// The longest wait that a shard has told since the last tick, and the bytes of all.
-    lap: Option<(Duration, u64)>,
-    /// Of the ticks of two seconds, newest first: how late each came, and the bytes that were written before it.
+    lap: Option<DiskLap>,
+    /// The same of the last tick that had any.
+    last_lap: DiskLap,
+    /// Of the ticks of two seconds, newest first: how late each came, and the bytes that became durable before it.
     recent: VecDeque<(Duration, u64)>,
     peers: BTreeMap<NodeId, Peer>,
     was_alarming: bool,
@@ -65,9 +75,12 @@ struct Peer {
 }
 
 impl Observer {
-    pub(super) fn disk_took(&mut self, wait: Duration, bytes: u64) {
-        let (longest, sum) = self.lap.unwrap_or_default();
-        self.lap = Some((longest.max(wait), sum + bytes));
+    pub(super) fn disk_took(&mut self, lap: DiskLap) {
+        let all = self.lap.get_or_insert_default();
+        all.wait = all.wait.max(lap.wait);
+        all.segment_wait = all.segment_wait.max(lap.segment_wait);
+        all.durable_bytes += lap.durable_bytes;
+        all.writing_bytes += lap.writing_bytes;
     }
 
     pub(super) fn set_full(&mut self, shard: ShardId, is_full: bool) {
@@ -90,11 +103,15 @@ impl Observer {
     pub(super) fn tick(&mut self, late: Duration, has_asides: bool) -> bool {
         self.tick += 1;
         let lap = self.lap.take();
-        if let Some((wait, _)) = lap {
-            self.disk.add(self.tick, micros(wait));
+        if let Some(lap) = lap {
+            if !lap.wait.is_zero() {
+                self.disk.add(self.tick, micros(lap.wait));
+            }
+            self.segments.add(self.tick, micros(lap.segment_wait));
+            self.last_lap = lap;
         }
         self.recent
-            .push_front((late, lap.map_or(0, |(_, bytes)| bytes)));
+            .push_front((late, lap.map_or(0, |it| it.durable_bytes)));
         self.recent.truncate(2 * TICKS_PER_S);
         // Producers that wait for a silent node write no more.
         if lap.is_some() || has_asides || self.peers.values().any(|it| it.holds_back) {
@@ -142,7 +159,10 @@ impl Observer {
             let quick = all.iter().filter(|it| **it * SILENT_TIMES <= peer.awaited);
             // Most of the others, of which this broker is one.
             let stands_out = quick.count() * 2 >= all.len() || mutant!(SilentByItself);
-            peer.is_silent = peer.awaited_ticks >= SILENT_TICKS && stands_out;
+            // On a link that records fill, answers come later and later, but they come.
+            let is_sudden = peer.answers.longest(tick) * SILENT_TIMES <= peer.awaited
+                || mutant!(LoadTakenForSlowness);
+            peer.is_silent = peer.awaited_ticks >= SILENT_TICKS && stands_out && is_sudden;
         }
     }
 
@@ -178,7 +198,18 @@ impl Observer {
             most_us: waits.most_us.max(micros(time.max(self.longest_pause()))),
             ..waits
         };
-        let disk = self.disk.waits(self.tick, LASTING_LAPS);
+        let segments = self
+            .segments
+            .waits(self.tick, LASTING_LAPS)
+            .unwrap_or_default();
+        let disk = self.disk.waits(self.tick, LASTING_LAPS).map(|it| Waits {
+            least_us: it.least_us.min(self.batch_us()),
+            most_us: it.most_us.max(if mutant!(LoadTakenForSlowness) {
+                0
+            } else {
+                segments.most_us
+            }),
+        });
         let peers = self.peers.iter().filter_map(|(node_id, peer)| {
             let answers = peer.answers.waits(self.tick, LASTING_ANSWERS);
             let answers = answers.or_else(|| peer.is_silent.then(Default::default))?;
@@ -192,9 +223,26 @@ impl Observer {
         Readings {
             is_full: !self.full.is_empty(),
             disk: disk.map(|it| at_least(it, Duration::ZERO)),
-            bytes_per_s: self.recent.iter().map(|(_, bytes)| bytes).sum::<u64>() / 2,
+            bytes_per_s: self.bytes_per_s(),
             peers: peers.collect(),
         }
+    }
+
+    /// What the disk has made durable in the time for which a wait has to last.
+    fn bytes_per_s(&self) -> u64 {
+        let bytes = self.recent.iter().take(LASTING_LAPS).map(|it| it.1);
+        bytes.sum::<u64>() * TICKS_PER_S as u64 / LASTING_LAPS as u64
+    }
+
+    /// How long the disk needs for one large batch, in microseconds. A write that is under way may be about to end.
+    fn batch_us(&self) -> u32 {
+        let lap = self.last_lap;
+        let achieved = (BATCH_BYTES * 1_000_000).checked_div(self.bytes_per_s());
+        let possible = (BATCH_BYTES * u64::from(micros(lap.wait.max(lap.segment_wait))))
+            .checked_div(lap.writing_bytes);
+        let least = achieved.into_iter().chain(possible).min();
+        let least = least.filter(|_| !mutant!(LoadTakenForSlowness));
+        least.and_then(|it| it.try_into().ok()).unwrap_or(u32::MAX)
     }
 
     fn longest_pause(&self) -> Duration {

@@ -27,7 +27,7 @@ impl Quorum {
         };
         let (image, observer) = (self.controller.image(), &mut session.observer);
         let is_news = match sign {
-            Sign::Disk(wait, bytes) => return observer.disk_took(wait, bytes),
+            Sign::Disk(lap) => return observer.disk_took(lap),
             Sign::Full(shard, is_full) => {
                 observer.set_full(shard, is_full);
                 true

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use chronik_messages::{Message, QuorumInput, ShardId, Sign, micros};
+use chronik_messages::{DiskLap, Message, QuorumInput, ShardId, Sign, micros};
 use chronik_model::{Mono, NodeId, Now};
 use chronik_storage::journal::SealedFrame;
 use chronik_storage::request::DiskToken;
@@ -26,11 +26,15 @@ pub(super) struct Stopwatch {
     is_on: bool,
     /// When the open frame was begun.
     opened: Option<Mono>,
-    /// The same of each frame under way, oldest first.
-    sealed: VecDeque<Mono>,
+    /// The same of each frame under way, with its bytes; oldest first.
+    sealed: VecDeque<(Mono, u64)>,
     /// The oldest write or sync of a segment that an acknowledgement waits for, and since when it is that.
     awaited: Option<(DiskToken, Mono)>,
+    /// One that was the newest of those, and when. It shows how long their queue is.
+    timed: Option<(DiskToken, Mono)>,
     lap: Lap,
+    /// The bytes that were durable without the journal when the last lap ended.
+    synced_bytes: Option<u64>,
     /// When the lap ends; `None` while nothing is written.
     pub(super) due: Option<Mono>,
     /// What the quorum was told last.
@@ -43,14 +47,15 @@ struct Lap {
     sum_us: u64,
     squares: u64,
     bytes: u64,
+    segment_wait: Duration,
 }
 
 impl Stopwatch {
     pub(super) fn sealed(&mut self, frames: &[SealedFrame]) {
         if let Some(opened) = self.opened.take() {
             for frame in frames {
-                self.sealed.push_back(opened);
-                self.lap.bytes += frame.operation_bytes as u64 + frame.vouched_bytes;
+                self.sealed
+                    .push_back((opened, frame.operation_bytes as u64));
             }
         }
     }
@@ -58,9 +63,10 @@ impl Stopwatch {
     /// A frame is durable, and `under_way` are left. The oldest ones may be from before the watch was on.
     pub(super) fn committed(&mut self, now: Mono, under_way: usize) {
         if self.sealed.len() > under_way
-            && let Some(opened) = self.sealed.pop_front()
+            && let Some((opened, bytes)) = self.sealed.pop_front()
         {
             let took_us = u64::from(micros(now.since(opened)).max(1));
+            self.lap.bytes += bytes;
             self.lap.sum_us += took_us;
             self.lap.squares = self.lap.squares.saturating_add(took_us * took_us);
         }
@@ -72,22 +78,43 @@ impl Stopwatch {
     }
 
     /// What the lap has shown, if it is over. A frame that is still under way counts with its age.
-    fn end_lap(&mut self, now: Mono) -> Option<Sign> {
+    fn end_lap(&mut self, now: Mono, past_journal: impl FnOnce() -> (u64, u64)) -> Option<Sign> {
         self.due.take_if(|due| *due <= now)?;
         let lap = std::mem::take(&mut self.lap);
         let mean = lap.squares.checked_div(lap.sum_us);
-        let oldest = self.sealed.front().or(self.opened.as_ref());
+        let oldest = self.sealed.front().map(|it| it.0).or(self.opened);
         let wait = mean.map(Duration::from_micros);
         let of_segment = self.awaited.map(|(_, since)| now.since(since));
         let wait = wait
-            .max(oldest.map(|opened| now.since(*opened)))
+            .max(oldest.map(|opened| now.since(opened)))
             .max(of_segment.filter(|it| *it >= LONG_OPERATION));
         self.due = wait.or(of_segment).map(|_| now + LAP);
-        Some(Sign::Disk(wait?, lap.bytes))
+        self.due?;
+        let (synced, unsynced) = past_journal();
+        let synced_before = self.synced_bytes.replace(synced).unwrap_or(synced);
+        let timed = self.timed.map(|(_, since)| now.since(since));
+        Some(Sign::Disk(DiskLap {
+            wait: wait.unwrap_or_default(),
+            segment_wait: lap.segment_wait.max(timed.unwrap_or_default()),
+            durable_bytes: lap.bytes + synced - synced_before,
+            writing_bytes: self.sealed.iter().map(|it| it.1).sum::<u64>() + unsynced,
+        }))
     }
 
-    fn note_awaited(&mut self, now: Mono, token: Option<DiskToken>) {
+    fn note_awaited(
+        &mut self,
+        now: Mono,
+        token: Option<DiskToken>,
+        newest: impl FnOnce() -> Option<DiskToken>,
+    ) {
         if token != self.awaited.map(|it| it.0) {
+            if let Some((_, since)) = self
+                .timed
+                .take_if(|it| token.is_none_or(|oldest| it.0 < oldest))
+            {
+                self.lap.segment_wait = self.lap.segment_wait.max(now.since(since));
+            }
+            self.timed = self.timed.or_else(|| Some((newest()?, now)));
             self.awaited = token.map(|token| (token, now));
             self.due = self.due.or_else(|| token.map(|_| now + LAP));
         }
@@ -122,12 +149,13 @@ impl Stopwatch {
         if replicas.store.wants_commit() {
             self.frame_is_open(now);
         }
-        self.note_awaited(now, replicas.store.oldest_awaited());
+        let store = &replicas.store;
+        self.note_awaited(now, store.oldest_awaited(), || store.newest_awaited());
         let is_full = replicas.store.is_short_of_space();
         if std::mem::replace(&mut self.is_full, is_full) != is_full {
             tell(Sign::Full(shard, is_full), out);
         }
-        if let Some(sign) = self.end_lap(now) {
+        if let Some(sign) = self.end_lap(now, || store.bytes_past_journal()) {
             tell(sign, out);
         }
     }
@@ -171,15 +199,15 @@ mod tests {
     }
 
     fn wait_ms(watch: &mut Stopwatch, ms: i64) -> Option<u128> {
-        let Sign::Disk(wait, _) = watch.end_lap(at(ms))? else {
+        let Sign::Disk(lap) = watch.end_lap(at(ms), || (0, 0))? else {
             panic!("a lap tells of the disk");
         };
-        Some(wait.as_millis())
+        Some(lap.wait.as_millis())
     }
 
     fn begins(watch: &mut Stopwatch, ms: i64) {
         watch.frame_is_open(at(ms));
-        watch.sealed.extend(watch.opened.take());
+        watch.sealed.extend(watch.opened.take().map(|at| (at, 1)));
     }
 
     #[test]
@@ -209,10 +237,25 @@ mod tests {
     #[test]
     fn so_does_the_sync_of_batches_that_bypass_the_journal() {
         let mut watch = Stopwatch::default();
-        watch.note_awaited(at(0), Some(DiskToken(1)));
+        watch.note_awaited(at(0), Some(DiskToken(1)), || Some(DiskToken(1)));
         let laps = [100, 200, 300, 400].map(|ms| wait_ms(&mut watch, ms));
-        assert_eq!(laps, [None, None, Some(300), Some(400)]);
-        watch.note_awaited(at(450), None);
+        assert_eq!(laps, [0, 0, 300, 400].map(Some));
+        watch.note_awaited(at(450), None, || None);
         assert_eq!((wait_ms(&mut watch, 500), watch.due), (None, None));
+    }
+
+    #[test]
+    fn many_short_operations_on_segments_are_a_queue() {
+        let mut watch = Stopwatch::default();
+        for token in 0..9 {
+            let oldest = Some(DiskToken(token));
+            let now = at(10 * token.cast_signed());
+            watch.note_awaited(now, oldest, || Some(DiskToken(token + 5)));
+        }
+        let Some(Sign::Disk(lap)) = watch.end_lap(at(100), || (0, 7)) else {
+            panic!("a lap tells of the disk");
+        };
+        let times = [lap.wait, lap.segment_wait].map(|it| it.as_millis());
+        assert_eq!((times, lap.writing_bytes), ([0, 60], 7));
     }
 }

@@ -185,6 +185,8 @@ pub struct LogStore {
     offline: Option<String>,
     /// See [`LogStore::set_hanging`].
     is_hanging: bool,
+    /// What syncs have made durable that the journal has not got, since the start.
+    synced_past_journal: u64,
 }
 
 impl LogStore {
@@ -211,6 +213,7 @@ impl LogStore {
             transfers: Transfers::default(),
             offline: None,
             is_hanging: false,
+            synced_past_journal: 0,
         }
     }
 

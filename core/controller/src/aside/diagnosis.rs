@@ -5,8 +5,10 @@ use chronik_model::{NodeId, mutant};
 use super::Sickness;
 use super::readings::{ANSWER_FLOOR_US, DISK_FLOOR_US, PeerReading, Readings};
 
-/// A disk that takes this much, and twice as much as another, is not compared with that one: it is busy.
-const BUSY_BYTES_PER_S: u64 = 10 << 20;
+/// With less than this, no queue of records explains a wait.
+const BUSY_BYTES_PER_S: u64 = 1 << 20;
+/// Nodes with the same records measure rates that differ by one part in so many.
+const SAME_PARTS: u64 = 8;
 /// A slow node takes so many times as long as the others.
 const SLOWER_TIMES: u32 = 5;
 
@@ -22,33 +24,49 @@ const fn is_slower(own_us: u32, other_us: u32, floor_us: u32) -> bool {
     own_us >= floor_us && own_us / SLOWER_TIMES >= other_us
 }
 
+/// Whether a node makes more durable than another, so that it may wait longer with an equal disk.
+fn is_busier(own: &Readings, other: &Readings) -> bool {
+    let (own, other) = (own.bytes_per_s, other.bytes_per_s);
+    if mutant!(LoadTakenForSlowness) {
+        return own >= 10 << 20 && own / 2 > other;
+    }
+    own >= BUSY_BYTES_PER_S && own - own / SAME_PARTS > other
+}
+
+/// Whether records that fill its links explain why a node answers this late. It keeps up with the witness, and does not
+/// stand still: a pause would show in the time of its disk.
+fn has_full_links(own: &Readings, witness: &Readings, answer_us: u32) -> bool {
+    own.bytes_per_s >= BUSY_BYTES_PER_S.max(witness.bytes_per_s / 2)
+        && own.disk.is_some_and(|it| it.most_us < answer_us / 2)
+        && !mutant!(LoadTakenForSlowness)
+}
+
 /// What the recent readings of the live brokers say of one of them.
 pub(super) fn diagnose(
     node_id: NodeId,
     all: &[(NodeId, &Readings)],
     is_aside: bool,
 ) -> Option<Finding> {
-    let own = all.iter().find(|(id, _)| *id == node_id);
+    let own = all.iter().find(|(id, _)| *id == node_id).map(|it| it.1);
     let others = all.iter().filter(|(id, _)| *id != node_id).map(|it| it.1);
     let witnesses: Vec<_> = (others.clone())
         .filter_map(|it| Some((it, it.of(node_id)?)))
         .collect();
-    own.and_then(|(_, own)| slow_disk(own, others))
-        .or_else(|| slow_answers(&witnesses))
+    own.and_then(|own| slow_disk(own, others))
+        .or_else(|| slow_answers(own, &witnesses))
         .or_else(|| silent(&witnesses, is_aside))
 }
 
 /// Most nodes that write must be much quicker. The slow one counts, so one other node is not enough.
 fn slow_disk<'a>(own: &Readings, others: impl Iterator<Item = &'a Readings>) -> Option<Finding> {
     let own_us = own.disk?.least_us;
-    let is_quicker = |other_us, bytes_per_s| {
-        let is_busier = own.bytes_per_s >= BUSY_BYTES_PER_S && own.bytes_per_s / 2 > bytes_per_s;
+    let is_quicker = |other_us, other| {
         let other_us = if mutant!(SlowByItself) { 0 } else { other_us };
-        !is_busier && is_slower(own_us, other_us, DISK_FLOOR_US)
+        !is_busier(own, other) && is_slower(own_us, other_us, DISK_FLOOR_US)
     };
     let compared = others.filter_map(|it| {
         let other_us = it.disk?.most_us;
-        Some(is_quicker(other_us, it.bytes_per_s).then_some(other_us))
+        Some(is_quicker(other_us, it).then_some(other_us))
     });
     Some(Finding {
         sickness: Sickness::SlowDisk,
@@ -58,9 +76,15 @@ fn slow_disk<'a>(own: &Readings, others: impl Iterator<Item = &'a Readings>) -> 
 }
 
 /// A witness counts itself among the quick. One that is slow itself finds all others slow, and accuses nobody.
-fn slow_answers(witnesses: &[(&Readings, &PeerReading)]) -> Option<Finding> {
+fn slow_answers(
+    own: Option<&Readings>,
+    witnesses: &[(&Readings, &PeerReading)],
+) -> Option<Finding> {
     let accusations = witnesses.iter().map(|(readings, accused)| {
         let own_us = accused.answers.least_us;
+        if own.is_some_and(|own| has_full_links(own, readings, own_us)) {
+            return None;
+        }
         let compared = readings.peers.iter().map(|it| {
             let other_us = it.answers.most_us;
             is_slower(own_us, other_us, ANSWER_FLOOR_US).then_some(other_us)

@@ -14,9 +14,9 @@ pub(super) const ANSWER_FLOOR_US: u32 = 100_000;
 pub struct Readings {
     /// Its disk is full.
     pub is_full: bool,
-    /// How long its records wait for its journal, if it has written in the last two seconds.
+    /// How long its records wait for its disk, if it has written in the last two seconds. The least leaves out their queue.
     pub disk: Option<Waits>,
-    /// What it has written in that time.
+    /// What it has made durable in about the last second.
     pub bytes_per_s: u64,
     /// The live brokers that it has pinged.
     pub peers: Vec<PeerReading>,

@@ -16,8 +16,18 @@ const fn in_ms(waits: Waits) -> (u32, u32) {
 
 /// So many ticks with this wait for the disk.
 fn writes(observer: &mut Observer, ticks: u32, wait_ms: u64) -> (u32, u32) {
+    writes_bytes(observer, ticks, wait_ms, [1_000, 0])
+}
+
+/// The same, with the bytes that become durable in each tick, and those that are being written.
+fn writes_bytes(observer: &mut Observer, ticks: u32, wait_ms: u64, bytes: [u64; 2]) -> (u32, u32) {
     for _ in 0..ticks {
-        observer.disk_took(ms(wait_ms), 1_000);
+        observer.disk_took(DiskLap {
+            wait: ms(wait_ms),
+            segment_wait: Duration::ZERO,
+            durable_bytes: bytes[0],
+            writing_bytes: bytes[1],
+        });
         assert!(observer.tick(Duration::ZERO, false));
     }
     in_ms(observer.readings().disk.unwrap())
@@ -51,6 +61,29 @@ fn the_least_wait_rises_late_and_falls_early_and_the_most_the_other_way() {
 }
 
 #[test]
+fn a_disk_takes_as_long_as_it_needs_for_one_batch_however_long_its_queue_is() {
+    let least = |wait_ms, bytes| writes_bytes(&mut Observer::default(), 12, wait_ms, bytes).0;
+    // 30 MiB/s, in many writes or in one.
+    assert_eq!(least(3_000, [3 << 20, 0]), 33);
+    assert_eq!(least(3_000, [0, 90 << 20]), 33);
+    // 2 MiB/s, and nothing.
+    assert_eq!(least(3_000, [(2 << 20) / 10, 1 << 20]), 500);
+    assert_eq!(least(3_000, [0, 1_000]), 3_000);
+}
+
+#[test]
+fn a_node_whose_answers_come_later_and_later_is_not_silent() {
+    let observer = &mut Observer::default();
+    for took in [100, 300, 700, 1_500] {
+        for waited in (100..took).step_by(100) {
+            hears(observer, Echo::Awaited(ms(waited)));
+            assert!(!observer.readings().of(OTHER).unwrap().is_silent);
+        }
+        hears(observer, Echo::Answered(ms(took)));
+    }
+}
+
+#[test]
 fn a_broker_that_writes_no_more_measures_and_reports_nothing() {
     let observer = &mut Observer::default();
     writes(observer, 20, 100);
@@ -78,7 +111,9 @@ fn a_node_is_silent_after_three_ticks_and_given_up_if_records_wait() {
     assert!(!hears(observer, Echo::Awaited(ms(300))));
     assert!(observer.gives_up_on(OTHER) && observer.has_news());
 
-    pauses(observer, 100);
+    for _ in 0..30 {
+        hears(observer, Echo::Answered(ms(1)));
+    }
     for waited in [100, 200, 300] {
         hears(observer, Echo::Awaited(ms(waited)));
     }

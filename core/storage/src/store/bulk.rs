@@ -7,6 +7,7 @@ use chronik_model::{LogId, Offset, mutant};
 use super::{LogStore, Token};
 use crate::log::bulk::BulkPoint;
 use crate::log::placement::Placement;
+use crate::request::DiskToken;
 
 impl LogStore {
     /// Changes from how many bytes on a log goes past the journal, as the [disk](crate::journal::threshold) suggests.
@@ -21,6 +22,25 @@ impl LogStore {
         if log.mode == Mode::Journaled {
             log.appends_in_bulk(bulk_bytes, bytes, false);
         }
+    }
+
+    /// The newest write or sync of a segment that an acknowledgement waits for.
+    #[must_use]
+    pub fn newest_awaited(&self) -> Option<DiskToken> {
+        self.outbox.newest_awaited()
+    }
+
+    /// The bytes that have gone past the journal and are durable, since the start, and about how many are on their way.
+    #[must_use]
+    pub fn bytes_past_journal(&self) -> (u64, u64) {
+        let slots = self.outbox.awaited_logs().into_iter();
+        let logs = slots.filter_map(|slot| self.log(slot).filter(|it| it.bulk.is_some()));
+        let unsynced = logs.flat_map(|log| {
+            let newest = log.segments.iter().rev();
+            let lacking = newest.map(|it| it.bytes.saturating_sub(it.synced_bytes));
+            lacking.take_while(|bytes| *bytes > 0)
+        });
+        (self.synced_past_journal, unsynced.sum())
     }
 
     /// Takes the next step of a commit in bulk. What comes meanwhile is for the next one, and is written already

@@ -428,6 +428,9 @@ impl LogStore {
         }
         log.progress.sync(end);
         log.invariants();
+        if log.bulk.is_some() || log.mode == Mode::Unjournaled {
+            self.synced_past_journal += gained;
+        }
         self.vouch_for_closed(slot, extent.segment, gained);
         self.advanced.push(slot);
         // What was written meanwhile may want a sync of its own.

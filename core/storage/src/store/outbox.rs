@@ -5,10 +5,11 @@
 use std::collections::BTreeSet;
 use std::collections::hash_map::Entry;
 
-use chronik_model::{LogId, Offset};
+use chronik_model::{IntoBTree, LogId, Offset};
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::Pending;
+use crate::log::LogSlot;
 use crate::request::{DiskOp, DiskRequest, DiskToken, Priority};
 
 /// The disk operations of one store that have not completed.
@@ -67,6 +68,23 @@ impl Outbox {
     #[inline]
     pub(super) fn oldest_awaited(&self) -> Option<DiskToken> {
         self.awaited.first().copied()
+    }
+
+    pub(super) fn newest_awaited(&self) -> Option<DiskToken> {
+        self.awaited.last().copied()
+    }
+
+    /// The logs whose writes or syncs an acknowledgement waits for.
+    pub(super) fn awaited_logs(&self) -> BTreeSet<LogSlot> {
+        let slots = self.awaited.iter().filter_map(|token| {
+            let (Pending::Write { slot, .. } | Pending::Sync { slot, .. }) =
+                self.pending.get(token)?
+            else {
+                return None;
+            };
+            Some(*slot)
+        });
+        slots.into_btree()
     }
 
     pub(super) fn take_hurried(&mut self) -> Vec<LogId> {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_model::ErrorCode;
 use chronik_node::{
     Ballot, DirectoryInput, FrontendInput, FrontendOutput, Message, PartitionAnswer, PeersInput,
-    QuorumInput, RemoteInput, ShardInput, ShardOutputs, ShardReply,
+    QuorumInput, RemoteInput, ShardInput, ShardOutputs, ShardReply, Sign,
 };
 use chronik_storage::journal::scheduler::Input;
 
@@ -22,7 +22,15 @@ use crate::world::{Note, QuorumStep, ShardStep, Stage};
 const FAR_OFF_MS: i64 = 5 * 86_400_000;
 
 impl Node {
-    pub(super) fn step_quorum(&mut self, stage: &mut Stage, moment: &Moment, input: QuorumInput) {
+    pub(super) fn step_quorum(
+        &mut self,
+        stage: &mut Stage,
+        moment: &Moment,
+        mut input: QuorumInput,
+    ) {
+        if let (QuorumInput::Sign(Sign::Disk(lap)), Some(volume)) = (&mut input, &self.volume) {
+            volume.enlarge(lap);
+        }
         follow(stage, moment, "controller", &input);
         let mut out = Vec::new();
         let heard = if let QuorumInput::Peer { message, .. } = &input {

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use chronik_model::{LogId, Mono};
+use chronik_node::DiskLap;
 use chronik_storage::journal::format::FRAME_ALIGNMENT;
 use chronik_storage::pacer::{MIN_PIECE_BYTES, Pacer};
 use chronik_storage::request::DiskOp;
@@ -46,6 +47,12 @@ impl Volume {
             pacer: Pacer::default(),
             left: BTreeMap::new(),
         }
+    }
+
+    /// Turns simulated bytes into those that they stand for: the rules for slow disks are made for real sizes.
+    pub(super) const fn enlarge(&self, lap: &mut DiskLap) {
+        lap.durable_bytes *= self.scale;
+        lap.writing_bytes *= self.scale;
     }
 
     /// When a commit that begins now is done.

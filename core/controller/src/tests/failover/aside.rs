@@ -124,10 +124,39 @@ fn a_disk_is_slow_only_beside_a_majority_of_much_quicker_ones() {
         assert_eq!(verdicts(&disks(&waits_ms)), [], "{waits_ms:?}");
     }
     assert_eq!(verdicts(&disks(&[1, 100])), []);
-    let mut busy = disks(&[100, 1, 1]);
-    busy[0].bytes_per_s = 100 << 20;
-    assert_eq!(verdicts(&busy), []);
 }
+
+#[test]
+fn a_node_that_achieves_more_than_others_is_not_slow_beside_them() {
+    let at = |rates_kb: &[u64], mut all: Vec<Readings>| {
+        for (readings, kb) in all.iter_mut().zip(rates_kb) {
+            readings.bytes_per_s = kb * 1_000;
+            readings.disk.get_or_insert(steady(2));
+        }
+        verdicts(&all).len()
+    };
+    let five = || disks(&[100, 1, 1, 1, 1]);
+    assert_eq!(at(&[9_000, 6_000, 6_000, 3_000, 3_000], five()), 0);
+    // It needs five times as long for the same bytes, or has hardly any.
+    assert_eq!(at(&[9_000; 5], five()), 1);
+    assert_eq!(at(&[90, 60, 60, 30, 30], five()), 1);
+
+    let mut late = slow_links(|from, _| from == 1);
+    assert_eq!(at(&[9_000; 3], late.clone()), 0);
+    assert_eq!(at(&[2_000, 9_000, 9_000], late.clone()), 1);
+    assert_eq!(at(&[90; 3], late.clone()), 1);
+    // It has stood still.
+    late[0].disk = Some(Waits {
+        least_us: 0,
+        most_us: 300_000,
+    });
+    assert_eq!(at(&[9_000; 3], late), 1);
+}
+
+killed_by!(
+    LoadTakenForSlowness,
+    a_node_that_achieves_more_than_others_is_not_slow_beside_them
+);
 
 killed_by!(
     SlowByItself,
