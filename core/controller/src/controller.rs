@@ -6,6 +6,7 @@
 
 mod aside;
 mod cluster;
+mod elections;
 mod leadership;
 mod levels;
 mod live_settings;
@@ -40,6 +41,7 @@ use crate::replay::ReplayError;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
 use crate::snapshot::decode_with_delta;
 use crate::succession::Succession;
+use elections::Election;
 use requests::Waiting;
 use witness::Witness;
 
@@ -94,6 +96,8 @@ struct Active {
     pending: MetadataImage,
     /// Replies in the order of the offsets they wait for.
     waiting: VecDeque<Waiting>,
+    /// Those that wait for leaders to hand over first.
+    elections: Vec<Election>,
     /// `None` for a broker that is alone.
     failover: Option<Failover>,
     /// Nodes that introduced themselves while a change of the members was under way, with the highest level that each knows.
@@ -245,6 +249,7 @@ impl Controller {
         // Before anything is applied: another leader's entries may stand at the offsets that replies wait for.
         self.follow_leadership(out);
         self.supervise(out);
+        self.end_elections();
         if watches_turn {
             self.watch_turn(out);
         }

@@ -17,6 +17,7 @@ use chronik_model::{
 
 use crate::aside::Triage;
 use crate::cause::Cause;
+use crate::handover::Handovers;
 use crate::heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionReport};
 use crate::image::{
     BrokerImage, MIN_INSYNC_REPLICAS, MetadataImage, PartitionEpoch, PartitionImage,
@@ -60,6 +61,7 @@ pub(crate) struct Failover {
     settings: FailoverSettings,
     sessions: Sessions,
     triage: Triage,
+    handovers: Handovers,
     vacancies: BTreeMap<TopicPartition, Vacancy>,
     /// When they were last looked at, and the offset of the image then; `None` after a new report.
     vacancies_seen: Option<(Mono, Offset)>,
@@ -102,6 +104,7 @@ impl Failover {
             settings,
             sessions: Sessions::new(now, settings.session_timeout),
             triage: Triage::default(),
+            handovers: Handovers::new(),
             vacancies: BTreeMap::new(),
             vacancies_seen: None,
             needs_review: true,
@@ -156,12 +159,16 @@ impl Failover {
         }
     }
 
-    /// Notes whether proposed records leave a partition short of replicas. Only then are all searched after each entry.
+    /// Notes whether proposed records leave a partition short of replicas, or begin a handover. Only then are all searched.
     pub(crate) fn note_partitions(&mut self, records: &[MetadataRecord]) {
         use MetadataRecord::{PartitionChanged, PartitionCreated};
         let is_short = |record: &MetadataRecord| matches!(record, PartitionCreated(it) | PartitionChanged(it) if it.state.is_short);
         if records.iter().any(is_short) {
             self.grown_at = Some(Offset::ZERO);
+        }
+        let hands_over = |record: &MetadataRecord| matches!(record, PartitionChanged(it) if it.state.successor.is_some());
+        if records.iter().any(hands_over) {
+            self.handovers.note();
         }
     }
 
@@ -213,6 +220,11 @@ impl Failover {
             PartitionNews::Isr(followers) if state.leader == Some(from) => {
                 alter_isr(draft, partition, from, followers);
             }
+            PartitionNews::HandedOver
+                if state.leader == Some(from) && state.successor.is_some() =>
+            {
+                draft.end_handover(partition);
+            }
             PartitionNews::Log(log) if state.leader.is_none() => {
                 let new = || Vacancy {
                     partition_epoch: report.partition_epoch,
@@ -237,7 +249,10 @@ impl Failover {
                     state.drop_damaged(min_isr, from)
                 });
             }
-            PartitionNews::Isr(_) | PartitionNews::Log(_) | PartitionNews::Damaged => {}
+            PartitionNews::Isr(_)
+            | PartitionNews::Log(_)
+            | PartitionNews::Damaged
+            | PartitionNews::HandedOver => {}
         }
     }
 
@@ -276,6 +291,10 @@ impl Failover {
                     );
                 });
             }
+        }
+        let hangs = |node_id| self.triage.hangs(now, node_id);
+        for partition in self.handovers.overdue(now, draft.image(), hangs) {
+            draft.end_handover(partition);
         }
         self.fill_vacancies(now, &mut draft);
         if self.grown_at.is_some_and(|at| at != image.offset()) {
@@ -367,11 +386,10 @@ impl Failover {
         let is_fit = |node: NodeId| image.live_epoch(node).is_some() && image.aside(node).is_none();
         let mut displaced = image
             .partitions()
+            .filter(|(_, state)| state.successor.is_none())
             .filter(|(_, state)| state.displaced().is_some_and(is_fit) && state.moving.is_none());
         for (partition, _) in displaced.by_ref().take(share) {
-            draft.change(partition, |state, _| {
-                state.set_leader(state.displaced(), Cause::Preferred)
-            });
+            draft.change(partition, |state, _| state.prefer(Cause::Preferred));
         }
         let pause = displaced.next().map(|_| REBALANCE_PAUSE);
         let is_awaited = |state: &PartitionImage| {

@@ -68,6 +68,8 @@ pub enum PartitionNews {
     Log(LogEnd),
     /// The broker's log is damaged.
     Damaged,
+    /// The leader takes no more records, and its successor has all that it took (rule O2).
+    HandedOver,
 }
 
 /// Where a replica's log ends.
@@ -90,7 +92,7 @@ fields! { metadata:
         3 => StayWithin(replicas) uses Form::Field("replica limit"),
     }
     struct PartitionReport { partition, partition_epoch, news }
-    enum PartitionNews { 0 => Isr(followers), 1 => Log(log), 2 => Damaged }
+    enum PartitionNews { 0 => Isr(followers), 1 => Log(log), 2 => Damaged, 3 => HandedOver }
     struct LogEnd { last_epoch, end, start, is_journaled }
 }
 
@@ -104,7 +106,12 @@ impl Heartbeat {
     /// The level that its receiver must know.
     #[must_use]
     pub fn level(&self) -> Level {
-        (encode_message(self).level).max(Form::Heartbeat(REQUEST_FORMAT).level())
+        let has_handover = (self.reports.iter()).any(|it| it.news == PartitionNews::HandedOver);
+        let forms = [Form::Heartbeat(REQUEST_FORMAT)].into_iter();
+        let forms = forms.chain(has_handover.then_some(Form::Field("handed over")));
+        forms
+            .map(Form::level)
+            .fold(encode_message(self).level, Level::max)
     }
 
     /// The heartbeat that was encoded.

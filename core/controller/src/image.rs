@@ -16,6 +16,7 @@ use crate::aside::Aside;
 use crate::cause::Cause;
 use crate::config_history::ConfigHistory;
 use crate::features::TransactionVersion;
+use crate::handover::Successor;
 use crate::history::History;
 use crate::logins::Logins;
 use crate::members::Members;
@@ -169,6 +170,8 @@ pub struct PartitionImage {
     pub moving: Option<Arc<Move>>,
     /// There were too few brokers for its replication factor. The controller adds replicas when there are more.
     pub is_short: bool,
+    /// Set while the leader hands over (rule O1).
+    pub successor: Option<Successor>,
 }
 
 impl PartitionImage {
@@ -186,6 +189,7 @@ impl PartitionImage {
             cause: Cause::Created,
             moving: None,
             is_short: false,
+            successor: None,
         }
     }
 

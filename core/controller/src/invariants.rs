@@ -143,6 +143,11 @@ impl PartitionImage {
             ),
             ("a member of the ISR leads", is_led),
             (
+                "a successor is another member of the ISR",
+                (self.successor)
+                    .is_none_or(|it| isr.contains(&it.node_id) && self.leader != Some(it.node_id)),
+            ),
+            (
                 "crashed replicas are in the ELR",
                 is_subset(&self.crashed, elr),
             ),

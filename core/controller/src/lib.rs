@@ -23,6 +23,7 @@ mod controller_io;
 mod delta;
 mod failover;
 mod features;
+mod handover;
 mod heartbeat;
 mod history;
 mod image;
@@ -77,6 +78,7 @@ pub use controller_io::{
 pub use delta::MetadataDelta;
 pub use failover::FailoverSettings;
 pub use features::TransactionVersion;
+pub use handover::Successor;
 pub use heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionReport};
 pub use history::{Election, Event, History, Office};
 pub use image::{

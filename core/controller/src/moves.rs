@@ -83,6 +83,9 @@ impl PartitionImage {
         let takes_writes = self.isr.len() >= wanted_isr.min(original.len());
         let needed = in_sync(original).max(if takes_writes { wanted_isr } else { 1 });
         let has_copied = self.adding().all(|node| self.isr.contains(&node));
+        let is_cancelled =
+            target == original && self.leader.is_some_and(|it| !target.contains(&it));
+        let needed = if is_cancelled { 1 } else { needed };
         if has_copied && in_sync(target) >= needed.min(target.len()) {
             self.set_replicas(wanted_isr.min(target.len()), target.clone());
             self.moving = None;
@@ -100,9 +103,18 @@ impl PartitionImage {
 
     pub(crate) fn cancel_move(&mut self, min_isr: usize) {
         assert!(self.can_cancel_move(), "a cancellation loses no record");
-        self.set_replicas(min_isr, self.original().to_vec());
+        let former = self.moving.take().expect("only a move is cancelled");
         // Or the controller would begin its own move again.
-        self.is_short &= !self.moving.take().is_some_and(|it| it.is_growth);
+        self.is_short &= !former.is_growth;
+        if self.leader.is_none_or(|it| former.original.contains(&it)) {
+            return self.set_replicas(min_isr, former.original.clone());
+        }
+        // An added replica leads, and has to hand over.
+        self.moving = Some(Arc::new(Move {
+            target: former.original.clone(),
+            is_growth: false,
+            ..Move::clone(&former)
+        }));
     }
 
     /// A new leader epoch begins when a replica goes (rule P3), and when the leader gets its first follower.

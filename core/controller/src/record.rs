@@ -24,6 +24,7 @@ use crate::codec::DecodeError;
 use crate::codec::metadata::{self, Encoded, OwnDialect, Reader, Writer};
 use crate::config_history::ChangedKey;
 use crate::features::TransactionVersion;
+use crate::handover::Successor;
 use crate::history::Event;
 use crate::image::{PartitionEpoch, PartitionImage};
 use crate::logins::LoginRecord;
@@ -248,7 +249,9 @@ fields! { metadata:
         cause (versions CLUSTER_VERSION.., else Cause::Created),
         is_short (versions MOVE_VERSION.., else false),
         moving (versions MOVE_VERSION.., else None),
+        successor (versions HANDOVER_VERSION.., else None) with Present,
     }
+    struct Successor { node_id, cause }
     struct PartitionEpoch { 0 }
     struct Move {
         original, target, since_ms, throttle with NoneAs(0), is_growth;
@@ -324,6 +327,9 @@ fn version_of(record: &MetadataRecord) -> u8 {
     | MetadataRecord::PartitionChanged(partition) = record
     {
         let state = &partition.state;
+        if state.successor.is_some() {
+            return HANDOVER_VERSION;
+        }
         if state.moving.is_some() || state.is_short {
             return MOVE_VERSION;
         }
@@ -341,7 +347,7 @@ fn version_of(record: &MetadataRecord) -> u8 {
 const fn newest_version(kind: u8) -> u8 {
     match kind {
         BROKER_REGISTERED => CLUSTER_VERSION,
-        PARTITION_CREATED | PARTITION_CHANGED => MOVE_VERSION,
+        PARTITION_CREATED | PARTITION_CHANGED => HANDOVER_VERSION,
         _ => VERSION,
     }
 }
@@ -392,6 +398,8 @@ const VERSION: u8 = 0;
 const CLUSTER_VERSION: u8 = 1;
 /// A partition that moves, or is short of replicas.
 const MOVE_VERSION: u8 = 2;
+/// A partition whose leader hands over.
+const HANDOVER_VERSION: u8 = 3;
 /// Kinds with this bit may be skipped by versions that do not know them.
 const IGNORABLE: u8 = 0x80;
 

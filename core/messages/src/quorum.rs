@@ -76,6 +76,8 @@ pub enum QuorumInput {
     /// The process stops, and other nodes are to take over. [`DirectoryInput::HandedOver`] or
     /// [`DirectoryInput::Deserted`] follows.
     Leave,
+    /// The followers have all records that the partitions of a shard have taken before the stop.
+    HandedOver(ShardId),
     /// The quorum's deadline passed.
     Tick,
     /// Nothing can be decided any more: the directory with the metadata log is offline, or the process stops.

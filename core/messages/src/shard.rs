@@ -62,6 +62,8 @@ pub enum ShardInput {
     TrimMetadata(MetadataTrim),
     /// The journal wants to drop frames below this number.
     Trim(u64),
+    /// The process stops: its partitions take no more records. [`crate::QuorumInput::HandedOver`] follows.
+    HandOver,
     /// Everything is to be made durable in the segments, for a clean stop.
     Flush,
     /// Free space fell below the reserve, or is back.

@@ -190,7 +190,8 @@ impl Quorum {
             QuorumInput::Reports(reports) => self.member().session.report(reports),
             QuorumInput::Stuck(shard, is_stuck) => self.member().session.set_stuck(shard, is_stuck),
             QuorumInput::Frozen(is_frozen) => self.member().session.set_frozen(is_frozen),
-            QuorumInput::Leave => self.member().leave(now.mono),
+            QuorumInput::Leave => self.leave(now.mono, out),
+            QuorumInput::HandedOver(shard) => self.member().handed_over(shard),
             QuorumInput::Asked(ticket, request) => self.relay_for_node(now, ticket, request, out),
             QuorumInput::Answered(number, answered) => {
                 let lost = (
@@ -446,6 +447,7 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         | QuorumInput::Stuck(..)
         | QuorumInput::Frozen(_)
         | QuorumInput::Leave
+        | QuorumInput::HandedOver(_)
         | QuorumInput::Answered(..)
         | QuorumInput::Persisted(_)
         | QuorumInput::Snapshot(_)

@@ -1,10 +1,10 @@
 //! What the quorum does only as a member of a cluster: it keeps Raft's clock, sends heartbeats, and hands over at a stop.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_controller::{Cause, ControllerInput, DirectoryId, PartitionReport, PeerMessage};
-use chronik_messages::{DirectoryInput, Message, Order, PeersInput, Severity};
-use chronik_model::{Mono, NodeId, Now};
+use chronik_messages::{DirectoryInput, Message, Order, PeersInput, Severity, ShardId, ShardInput};
+use chronik_model::{IntoBTree, Mono, NodeId, Now};
 
 use super::Quorum;
 use super::lease::Lease;
@@ -15,7 +15,7 @@ use crate::formation::Formation;
 
 /// Raft's clock: a leader is heard of every other tick, and replaced after 10 to 20 without a word.
 const TICK_MS: i64 = 100;
-/// A stop goes on after this time, whether others have taken over or not.
+/// A stop waits this long at most for followers to catch up, and as long again for others to take over.
 const HAND_OVER_MS: i64 = 3_000;
 
 /// The state that the quorum has only in a cluster.
@@ -27,6 +27,8 @@ pub(super) struct Member {
     pub(super) membership: Membership,
     /// When Raft is told that time has passed.
     pub(super) next_tick: Mono,
+    /// Set while a stop waits for the followers of these shards, until this time (rule O4).
+    catching_up: Option<(BTreeSet<ShardId>, Mono)>,
     /// Set while a stop waits for others to take over.
     hand_over_by: Option<Mono>,
     /// Set behind that, while there are other nodes that clients can move to.
@@ -45,6 +47,7 @@ impl Member {
             probes: Probes::default(),
             membership: Membership::new(formation),
             next_tick: now.plus_ms(TICK_MS),
+            catching_up: None,
             hand_over_by: None,
             lingers: false,
             announced: None,
@@ -52,9 +55,10 @@ impl Member {
         }
     }
 
-    pub(super) fn leave(&mut self, now: Mono) {
-        self.session.stop();
-        self.hand_over_by = Some(now.plus_ms(HAND_OVER_MS));
+    pub(super) fn handed_over(&mut self, shard: ShardId) {
+        if let Some((shards, _)) = &mut self.catching_up {
+            shards.remove(&shard);
+        }
     }
 }
 
@@ -63,6 +67,30 @@ impl Quorum {
         self.member
             .as_mut()
             .expect("only a member of a cluster has peers")
+    }
+
+    /// The process stops.
+    pub(super) fn leave(&mut self, now: Mono, out: &mut Vec<Message>) {
+        let shards: BTreeSet<ShardId> = self.publications.shards().into_btree();
+        out.extend(
+            shards
+                .iter()
+                .map(|it| Message::Shard(*it, ShardInput::HandOver)),
+        );
+        self.member().catching_up = Some((shards, now.plus_ms(HAND_OVER_MS)));
+    }
+
+    /// A node that stops asks to be fenced once its followers have caught up, or never will.
+    fn ask_to_leave(&mut self, now: Mono) {
+        let is_vain = self.controller.lacks_majority() || self.member().session.leaving().is_some();
+        let member = self.member();
+        let is_over = |(shards, by): &mut (BTreeSet<ShardId>, Mono)| {
+            is_vain || shards.is_empty() || *by <= now
+        };
+        if member.catching_up.take_if(is_over).is_some() {
+            member.session.stop();
+            member.hand_over_by = Some(now.plus_ms(HAND_OVER_MS));
+        }
     }
 
     /// A node with a new data directory has forgotten its votes and entries. It is heard once it is bound as a learner.
@@ -107,6 +135,9 @@ impl Quorum {
     /// What follows from any input in a cluster.
     pub(super) fn keep_session(&mut self, now: Now, out: &mut Vec<Message>) {
         self.keep_membership(now, out);
+        if self.member().catching_up.is_some() {
+            self.ask_to_leave(now.mono);
+        }
         if let Some(leader) = self.leader() {
             let controller = (leader, self.term());
             if self.member().announced.replace(controller) != Some(controller) {

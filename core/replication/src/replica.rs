@@ -42,6 +42,8 @@ pub struct Replica {
     high_watermark: Offset,
     /// Where this epoch began in the leader's log. A high watermark below may be older than what consumers have seen.
     epoch_start: Offset,
+    /// No follower joins the ISR without the records before this.
+    joining_end: Offset,
     /// The leader's own durable end.
     stable_end: Offset,
     followers: Vec<Follower>,
@@ -70,6 +72,7 @@ impl Replica {
             min_isr: membership.min_isr,
             high_watermark: committed,
             epoch_start: log_end,
+            joining_end: log_end,
             stable_end: committed,
             followers: followers
                 .map(|member| Follower::new(*member, now))
@@ -157,6 +160,19 @@ impl Replica {
     pub fn all_end_at(&self, end: Offset) -> bool {
         let ends_there = |it: &Follower| it.position.is_some_and(|it| it.end == end);
         self.has_min_isr() && self.high_watermark == end && self.electable().all(ends_there)
+    }
+
+    /// The leader hands over with a log up to `end`. Whoever joins the ISR from now on may be its successor.
+    pub fn hand_over_at(&mut self, end: Offset) {
+        self.joining_end = self.joining_end.max(end);
+    }
+
+    /// Whether the records before `end` are on the disks of the leader, and of each follower that may lead next.
+    #[must_use]
+    pub fn all_have(&self, end: Offset) -> bool {
+        let has = |it: &Follower| it.position.is_some_and(|it| it.end >= end);
+        self.high_watermark >= end
+            || (!self.has_min_isr() && self.stable_end >= end && self.electable().all(has))
     }
 
     /// Whether time alone changes nothing: the ISR has all of the leader's log, and no follower is about to join.
@@ -263,7 +279,7 @@ impl Replica {
     ) -> Option<&IsrProposal> {
         self.compare(now, leader);
         let committed = Position {
-            end: self.high_watermark.max(self.epoch_start),
+            end: self.high_watermark.max(self.joining_end),
             ..leader
         };
         let belongs = |follower: &&Follower| {

@@ -13,6 +13,7 @@ use chronik_model::{
 use chronik_replication::{Member, Membership, Position, Replica};
 use chronik_storage::LogSlot;
 
+use super::handover::Departure;
 use super::partition::Partition;
 use super::replicas::Replicas;
 use super::{Shard, ShardOutputs};
@@ -29,6 +30,8 @@ pub(super) struct Leading {
     pub(super) restless: BTreeSet<TopicPartition>,
     /// When their ISRs are looked at next.
     pub(super) check_at: Option<Mono>,
+    /// Set once the node stops.
+    pub(super) departure: Option<Departure>,
 }
 
 impl Leading {
@@ -258,6 +261,7 @@ impl Shard {
         let restless = (!is_at_rest).then_some(led.partition);
         self.leading.restless.extend(restless);
         self.reports.extend(report);
+        self.review_handover(now.mono, slot, out);
     }
 
     /// The leader has news for the followers of a partition: their streams get it, and their waiting fetches look again.

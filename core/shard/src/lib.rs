@@ -11,6 +11,7 @@ mod fetch;
 mod follower_reads;
 mod following;
 mod gauges;
+mod handover;
 mod hold;
 mod leading;
 mod maintenance;
@@ -290,6 +291,7 @@ impl Shard {
                 self.trimming = true;
                 self.replicas.store.start_trim(sequence);
             }
+            ShardInput::HandOver => self.depart(now.mono, out),
             ShardInput::Flush => self.flush(out),
             ShardInput::DiskFull(full) => self.replicas.store.set_disk_full(full),
             ShardInput::BulkBytes(bytes) => self.set_bulk_bytes(bytes),
@@ -460,6 +462,7 @@ impl Shard {
             self.with_tiering(now, out, Tiering::settle);
         }
         self.report_damage(now, out);
+        self.report_departure(out);
         if !self.reports.is_empty() {
             let reports = QuorumInput::Reports(std::mem::take(&mut self.reports));
             out.messages.push(Message::Quorum(reports));

@@ -141,16 +141,7 @@ impl Shard {
             .zip(view.image.partition(partition));
         let (topic, state) = found.expect("a delta names only partitions of its image");
         if !state.replicas.contains(&view.node_id) {
-            // Also if the same view has unregistered this node.
-            self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
-            self.following.unfollow(partition);
-            self.tiering
-                .drop_replica(&mut self.replicas, partition, out);
-            // A view from before the registration may be older than a move back to this node (rule P4).
-            if view.is_current {
-                self.delete_log(partition, out);
-            }
-            return;
+            return self.leave_partition(view, partition, out);
         }
         self.reads.throttles.is_stale |= state.moving.is_some();
         if state.replicas.len() > 1 {
@@ -180,6 +171,7 @@ impl Shard {
         if leader == Some(view.node_id) {
             if self.takes_over(now, log.slot, state.leader_epoch, out) {
                 self.lead(now, topic, state, log.slot, out);
+                self.see_successor(now.mono, log.slot, out);
                 self.replicas.note_restore(topic, log.slot);
                 self.replicas.note_mirror(now, topic, log.slot);
                 self.with_tiering(now, out, |it, cx| it.lead(log.slot, cx));
@@ -197,17 +189,36 @@ impl Shard {
         }
         let news = if is_damaged {
             (state.replicas.len() > 1).then_some(PartitionNews::Damaged)
+        } else if leader == Some(view.node_id) && self.replicas.led_slot(partition).is_none() {
+            // It still waits for the bucket, and has taken nothing.
+            state.successor.map(|_| PartitionNews::HandedOver)
         } else {
             let end = || self.replicas.log_for_election(log.slot, log.was_journaled);
             state.leader.is_none().then(end).map(PartitionNews::Log)
         };
-        let partition_epoch = state.partition_epoch;
         let report = news.map(|news| PartitionReport {
             partition,
-            partition_epoch,
+            partition_epoch: state.partition_epoch,
             news,
         });
         self.reports.extend(report.filter(|_| view.is_current));
+    }
+
+    /// The partition has no replica on this node. The same view may have unregistered the node.
+    fn leave_partition(
+        &mut self,
+        view: &ClusterView,
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) {
+        self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+        self.following.unfollow(partition);
+        self.tiering
+            .drop_replica(&mut self.replicas, partition, out);
+        // A view from before the registration may be older than a move back to this node (rule P4).
+        if view.is_current {
+            self.delete_log(partition, out);
+        }
     }
 
     /// Deletes the log of a partition that is gone or lives on other nodes now, also if that happened while this one was down.

@@ -12,6 +12,7 @@ use chronik_replication::{Position, Replica};
 use chronik_storage::LogSlot;
 use chronik_storage::log::{Newest, PartitionLog};
 
+use super::handover::Handover;
 use super::mirror::LedMirror;
 use super::open_transactions::Beginnings;
 use super::operations::Seeker;
@@ -51,6 +52,8 @@ pub(super) struct Partition {
     pub(super) mirror: Option<Box<LedMirror>>,
     /// The lease is over, and another replica may lead by now (rule L2).
     pub(super) has_resigned: bool,
+    /// Set while another replica is to lead (rule O2).
+    pub(super) handover: Option<Box<Handover>>,
     /// Until then producers may come from a node that has refused their batches.
     new_until: Mono,
 }
@@ -91,6 +94,7 @@ impl Partition {
             is_restoring: false,
             mirror: None,
             has_resigned: false,
+            handover: None,
             new_until: Mono(0),
         }
     }
@@ -131,6 +135,9 @@ impl Partition {
         self.parked_for_leader.refuse(error, out);
         self.parked.refuse(error, out);
         self.refuse_lookups(error, out);
+        if let Some(handover) = &mut self.handover {
+            handover.release(out);
+        }
         for deletion in self.deletions.drain(..) {
             out.answer(deletion.asker, PartitionAnswer::Failed(error));
         }
@@ -280,6 +287,7 @@ impl Shard {
             let replica = &mut self.replicas.led_mut(slot).replica;
             replica.compare(now.mono, Position { log_start, end });
             self.wake_followers(partition_id, out);
+            self.review_handover(now.mono, slot, out);
         }
     }
 

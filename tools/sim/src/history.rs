@@ -358,6 +358,8 @@ pub enum Happening {
     },
     /// The leader of a partition in this epoch stops leading, or dies.
     Resigns(Place, i32),
+    /// This leader epoch begins with a planned change, from a leader that works.
+    HandedOver(Place, i32),
     /// The new leader of a partition with `flush.messages` above 1 lacks committed records, as power cuts allow.
     Shortened(Place),
     /// A follower has begun anew at this offset, its leader's log start. It knows nothing of the batches before (rule T6).

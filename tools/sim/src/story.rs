@@ -37,7 +37,9 @@ impl Chronicle {
     /// The history goes on.
     pub fn take(&mut self, entry: &Entry) {
         match &entry.what {
-            Event::World(Happening::Resigns(..) | Happening::Forgets(..)) => {}
+            Event::World(
+                Happening::Resigns(..) | Happening::HandedOver(..) | Happening::Forgets(..),
+            ) => {}
             Event::World(happening) => self.happenings.push((entry.at, happening.clone())),
             Event::Fact(Fact::Created { name, topic, .. }) => self.names.learn(*topic, name),
             Event::Fact(_) => {}

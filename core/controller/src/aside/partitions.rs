@@ -59,10 +59,7 @@ impl MetadataImage {
         let Some(leader) = state.leader.filter(|_| self.has_asides()) else {
             return;
         };
-        let mut members: Vec<_> = (state.isr.iter())
-            .map(|node| (self.burden(state, *node), *node))
-            .collect();
-        members.sort_by_key(|(burden, _)| *burden);
+        let members = self.by_burden(state);
         let &(least, fittest) = members.first().expect("a leader is in sync");
         if let Some(aside) = self.aside(leader)
             && least < self.burden(state, leader)
@@ -74,6 +71,13 @@ impl MetadataImage {
                 state.leader = Some(fittest);
             }
         }
+        self.spare_followers(state, min_isr);
+    }
+
+    /// Takes the followers that are set aside out of the ISR, as far as enough are left.
+    pub(crate) fn spare_followers(&self, state: &mut PartitionImage, min_isr: usize) {
+        let members = self.by_burden(state);
+        let &(least, _) = members.first().expect("a leader is in sync");
         let copies = if mutant!(AsideBelowTwoCopies) {
             1
         } else {
@@ -88,6 +92,15 @@ impl MetadataImage {
             let stays = |node| isr.contains(&node) && gone.iter().all(|it| it.1 != node);
             state.set_isr(min_isr, stays);
         }
+    }
+
+    /// The members of the ISR, the fittest first.
+    fn by_burden(&self, state: &PartitionImage) -> Vec<(Burden, NodeId)> {
+        let mut members: Vec<_> = (state.isr.iter())
+            .map(|node| (self.burden(state, *node), *node))
+            .collect();
+        members.sort_by_key(|(burden, _)| *burden);
+        members
     }
 
     fn burden(&self, state: &PartitionImage, node_id: NodeId) -> Burden {

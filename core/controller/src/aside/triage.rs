@@ -15,6 +15,8 @@ use crate::image::MetadataImage;
 const FRESH: Duration = Duration::from_millis(700);
 /// Equal disks fill together, and get their space back together. What happens to them within this time is one entry.
 const TOGETHER: Duration = Duration::from_millis(300);
+/// A disk hangs that has made nothing durable while records have waited this long, in microseconds.
+const HANGING_US: u32 = 1_000_000;
 /// A verdict within this time of the node's return is a relapse, in ms.
 const RELAPSE_MS: u64 = 3_600_000;
 
@@ -36,6 +38,14 @@ impl Triage {
     pub(crate) fn heard(&mut self, now: Mono, node_id: NodeId, readings: &Readings) {
         self.readings.insert(node_id, (now, readings.clone()));
         self.has_news = true;
+    }
+
+    /// Whether the broker has just said that its disk has work, and has done nothing for a second.
+    pub(crate) fn hangs(&self, now: Mono, node_id: NodeId) -> bool {
+        self.readings.get(&node_id).is_some_and(|(at, it)| {
+            let is_waiting = it.disk.is_some_and(|it| it.most_us >= HANGING_US);
+            now.since(*at) <= FRESH && is_waiting && it.bytes_per_s == 0
+        })
     }
 
     /// The brokers whose state changes. Without `is_enabled` all return.

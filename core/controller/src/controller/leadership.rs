@@ -45,6 +45,7 @@ impl Controller {
             rng: Rng::new(self.config.seed ^ Rng::new(self.consensus.last_index()).next_u64()),
             pending: (*self.image).clone(),
             waiting: VecDeque::new(),
+            elections: Vec::new(),
             failover: failover.map(|settings| {
                 Failover::new(self.now, settings, Factors::new(&self.config.settings))
             }),
@@ -84,8 +85,9 @@ impl Controller {
         let Some(active) = self.active.take() else {
             return;
         };
-        for waiting in active.waiting {
-            self.reply_not_controller(waiting.ticket, out);
+        let tickets = active.waiting.iter().map(|it| it.ticket);
+        for ticket in tickets.chain(active.elections.iter().map(|it| it.ticket)) {
+            self.reply_not_controller(ticket, out);
         }
     }
 }

@@ -3,6 +3,7 @@
 use chronik_model::rng::Rng;
 use chronik_model::{Mono, Offset, mutant};
 
+use super::elections::Election;
 use super::{Context, Controller, Outcome, offset_of};
 use crate::controller_io::ControllerOutput;
 use crate::failover::Failover;
@@ -18,7 +19,7 @@ use crate::{brokers, configs, producer_ids, topics, topics_create};
 /// Requests that may wait at once, before and after they are proposed.
 const MAX_WAITING: usize = 10_000;
 /// How long the reply to a client waits for brokers that have not applied the change.
-const SPREAD_MS: i64 = 500;
+pub(super) const SPREAD_MS: i64 = 500;
 
 #[derive(Debug)]
 pub(super) struct Waiting {
@@ -100,7 +101,7 @@ impl Controller {
         let Some(active) = &mut self.active else {
             return self.reply_not_controller(ticket, out);
         };
-        if active.waiting.len() >= MAX_WAITING {
+        if active.waiting.len() + active.elections.len() >= MAX_WAITING {
             return out.push(refused(ControllerReply::Overloaded));
         }
         let context = Context {
@@ -129,6 +130,9 @@ impl Controller {
         let Some(active) = &mut self.active else {
             return self.reply_not_controller(ticket, out);
         };
+        if let Some(election) = Election::under_way(ticket, request, &reply, &active.pending) {
+            return active.elections.push(election);
+        }
         let offset = active.pending.offset();
         let mut hasty = mutant!(MetadataAnsweredEarly);
         if matches!(request, ControllerRequest::AllocateProducerIds(_)) {

@@ -52,17 +52,27 @@ impl Draft {
         partition: TopicPartition,
         change: impl FnOnce(&mut PartitionImage, usize),
     ) {
+        self.revise(partition, false, change);
+    }
+
+    /// The successor leads from now on. If it no longer should, the new partition epoch tells the leader to go on.
+    pub(crate) fn end_handover(&mut self, partition: TopicPartition) {
+        self.revise(partition, true, |_, _| {});
+    }
+
+    fn revise(
+        &mut self,
+        partition: TopicPartition,
+        has_handed_over: bool,
+        change: impl FnOnce(&mut PartitionImage, usize),
+    ) {
         let topic = self.image.topic(partition.topic_id);
         let topic = topic.expect("the topic was looked up in this image");
         let before = topic.partition(partition.partition);
         let before = before.expect("the partition was looked up in this image");
         let mut state = before.clone();
         change(&mut state, self.image.min_isr(topic, before));
-        state.finish_move(self.image.wanted_isr(topic));
-        if self.image.has_asides() {
-            let min_isr = self.image.min_isr(topic, &state);
-            self.image.spare(&mut state, min_isr, before.leader_epoch);
-        }
+        (self.image).conclude(topic, before, &mut state, has_handed_over);
         if state == *before {
             return;
         }

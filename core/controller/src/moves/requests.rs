@@ -138,9 +138,7 @@ fn elect_preferred(draft: &mut Draft, partition: TopicPartition) -> Result<(), R
         let code = ErrorCode::PreferredLeaderNotAvailable;
         return Err(RequestError::new(code, message));
     }
-    draft.change(partition, |state, _| {
-        state.set_leader(Some(preferred), Cause::Operator)
-    });
+    draft.change(partition, |state, _| state.prefer(Cause::Operator));
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! Sessions, ISRs and elections, on one partition with the replicas 1, 2 and 3, and `min.insync.replicas` 2.
 
 mod aside;
+mod handover;
 mod moves;
 mod turn;
 
@@ -29,6 +30,8 @@ enum Past {
 struct Bench {
     node: Node,
     lives: u8,
+    /// A leader hands over as soon as it is asked to.
+    is_prompt: bool,
 }
 
 impl Bench {
@@ -50,7 +53,11 @@ impl Bench {
             sets_nodes_aside: true,
         });
         let node = Node::open(config, Disk::default()).unwrap();
-        let mut bench = Self { node, lives: 0 };
+        let mut bench = Self {
+            node,
+            lives: 0,
+            is_prompt: true,
+        };
         for id in brokers {
             bench.starts(*id, Past::Crashed).unwrap();
         }
@@ -70,6 +77,11 @@ impl Bench {
         self.node.step(input);
         self.node.flush();
         assert_eq!(through_snapshot(&self.node.published), *self.node.published);
+        let first = self.node.published.partitions().next();
+        let asked = first.filter(|it| self.is_prompt && it.1.successor.is_some());
+        if let Some(leader) = asked.and_then(|it| it.1.leader) {
+            self.reports(leader.0, PartitionNews::HandedOver);
+        }
     }
 
     fn epoch(&self, id: i32) -> BrokerEpoch {

@@ -51,6 +51,7 @@ impl Form<'_> {
         match self {
             // Level 4, which is not released.
             Self::Field("continued offset" | "replica limit") => FOUR,
+            Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
 
             // Level 3, which is released.
             Self::Field("clock") => THREE,
@@ -201,6 +202,7 @@ mod tests {
         "clock",
         "continued offset",
         "address range",
+        "handed over",
         "lag",
         "longest transaction",
         "readings",

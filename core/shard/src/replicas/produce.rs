@@ -143,7 +143,12 @@ impl Replicas {
             out.replies.push(ShardReply::Unanswered { ticket, error });
         } else {
             let (run, result) = (run_of(part), Err(error));
-            out.replies.push(ShardReply::Produced { run, result });
+            let slot = self.led_slot(part.partition);
+            let slot = slot.filter(|_| error == ErrorCode::NotLeaderOrFollower);
+            let handover = slot.and_then(|slot| self.led_mut(slot).handover.as_mut());
+            if !handover.is_some_and(|it| it.holds(run)) {
+                out.replies.push(ShardReply::Produced { run, result });
+            }
         }
     }
 
@@ -153,7 +158,9 @@ impl Replicas {
             .get(&part.partition)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
         let led = self.led(slot);
-        if !led.is_open() {
+        // A batch without an answer is not repeated. It has a better chance in this log.
+        let is_closed = led.handover.is_some() && part.acks != Acks::None;
+        if !led.is_open() || (is_closed && !mutant!(HandoverTakesRecords)) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
         if led.has_mirror(LedMirror::refuses_producers) {

@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 use super::asides;
 use super::elections::Elections;
 use super::excuse::{Excuse, Excuses};
+use super::handovers::Handovers;
 use super::partition::{Batch, Members, Partition, Replica};
 use super::quorum::{EntryId, QuorumChecker};
 use super::resignations::Resignations;
@@ -33,6 +34,7 @@ pub(super) struct ClusterChecker {
     pub(super) happenings: Vec<Happening>,
     pub(super) elections: Elections,
     pub(super) excuses: Excuses,
+    pub(super) handovers: Handovers,
     pub(super) quorum: QuorumChecker,
     pub(super) resignations: Resignations,
     /// Of the clusters that this one may mirror.
@@ -104,6 +106,7 @@ impl ClusterChecker {
     /// A broker has lost its process, and maybe more.
     pub(super) fn lost(&mut self, broker: BrokerId, loss: Loss) {
         self.quorum.lost(broker, loss);
+        self.handovers.process_ended(broker);
         let newest = self.views.values().next_back();
         let has_asides = newest.is_some_and(|it| it.image.has_asides());
         self.elections.count("aside-while-one-dies", has_asides);
@@ -265,6 +268,10 @@ impl ClusterChecker {
             if before.is_some_and(|before| !self.elections.changed(before, state, is_live)) {
                 let what = format!("{place} went from {before:?} to {state:?}");
                 return Err(Violation::new(Rule::NeedlessElection, at, what));
+            }
+            if self.handovers.changed(at, id, (&old.image, &new.image)) {
+                self.elections.count("handovers", true);
+                (self.happenings).push(Happening::HandedOver(place, state.leader_epoch.0));
             }
             let joins = |node: &&NodeId| before.is_some_and(|it| !it.isr.contains(node));
             if let Some(node) = state.isr.iter().filter(joins).find(|node| !is_live(**node)) {

@@ -8,6 +8,7 @@ use chronik_node::{Cause, PartitionImage};
 /// Counters that a range of cluster seeds has to move.
 const NAMES: &[&str] = &[
     "controller-elections",
+    "handovers",
     "isr-expansions",
     "isr-shrinks",
     "isr-shrinks-by-leader",

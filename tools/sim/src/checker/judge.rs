@@ -264,6 +264,7 @@ impl Watch for Judge {
         match (&mut self.cluster, &entry.what, entry.actor) {
             (Some(cluster), Event::World(Happening::Fault(fault)), _) => {
                 cluster.elections.has_seen_fault = true;
+                cluster.handovers.fault(entry.at, fault);
                 self.gaps
                     .fault(entry.at, fault, cluster.led_by(fault.broker));
             }

@@ -79,6 +79,11 @@ impl Leaders {
         }
     }
 
+    /// Whether a broker has begun to lead in this epoch.
+    pub(super) fn was_led(&self, place: Place, epoch: i32) -> bool {
+        (self.terms.get(&place)).is_some_and(|terms| terms.contains_key(&epoch))
+    }
+
     /// A replica begins anew at its leader's log start.
     pub(super) fn began_anew(&mut self, place: Place, broker: BrokerId, start: i64) {
         self.latecomers.insert((place, broker), start);

@@ -37,6 +37,7 @@ mod elections;
 mod excuse;
 mod gaps;
 mod groups;
+mod handovers;
 mod judge;
 mod leaders;
 mod log;
@@ -205,11 +206,12 @@ impl Checker {
                 self.of_groups.extend(coordinates.then_some(*place));
                 let leaders = &mut self.records.leaders;
                 leaders.leads(at, *place, *broker, *epoch, *end)?;
-                self.records.elected(*place);
+                self.records.elected(*place, *epoch);
                 if self.shortened.remove(place) {
                     self.records.shortened(*place);
                 }
             }
+            Happening::HandedOver(place, epoch) => self.records.handed_over(*place, *epoch),
             Happening::Resigns(place, epoch) => self.records.leaders.resigns(at, *place, *epoch),
             Happening::BeganAnew(place, broker, start) => {
                 self.records.leaders.began_anew(*place, *broker, *start);

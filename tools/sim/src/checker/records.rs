@@ -67,8 +67,10 @@ pub(super) struct Records {
     pub(super) has_followers: bool,
     pub(super) leaders: Leaders,
     /// Batches that the newest leader has acknowledged with `acks=1`, and their offsets. They may vanish with that
-    /// leader, until it shows an end behind them.
+    /// leader, or with one to which it hands over, until either shows an end behind them.
     uncommitted: FxHashMap<Place, Vec<(BatchId, i64)>>,
+    /// The last leader epoch that began with a handover.
+    planned: FxHashMap<Place, i32>,
     /// What the world says is synced of partitions flushed now and then.
     synced: FxHashMap<Place, i64>,
     /// Up to where committed heads have partitions. No loss of their end takes that.
@@ -239,11 +241,19 @@ impl Records {
         self.committed(id, base)
     }
 
-    /// A partition has a new leader. It may lack records with `acks=1`, and a log start that was not acknowledged.
-    pub(super) fn elected(&mut self, place: Place) {
-        let uncommitted = self.uncommitted.remove(&place).unwrap_or_default();
-        self.excuses
-            .grant(Excuse::LeaderAlone, !uncommitted.is_empty());
+    /// The leader of this epoch has all that the one before has acknowledged.
+    pub(super) fn handed_over(&mut self, place: Place, epoch: i32) {
+        self.planned.insert(place, epoch);
+    }
+
+    /// A partition has a new leader. It may lack a log start that was not acknowledged, and after a failure records with
+    /// `acks=1`.
+    pub(super) fn elected(&mut self, place: Place, epoch: i32) {
+        if self.planned.get(&place) != Some(&epoch) || !self.leaders.was_led(place, epoch - 1) {
+            let uncommitted = self.uncommitted.remove(&place).unwrap_or_default();
+            self.excuses
+                .grant(Excuse::LeaderAlone, !uncommitted.is_empty());
+        }
         self.died_at = self.now;
         if let Some(log) = self.logs.get_mut(&place) {
             log.starts.restart(self.now, log.deleted);

@@ -47,6 +47,9 @@ pub(super) fn happening(names: &Names, happening: &Happening) -> String {
             "the leader of {} in epoch {epoch} resigns",
             names.place(*place)
         ),
+        Happening::HandedOver(place, epoch) => {
+            format!("{} is handed over for epoch {epoch}", names.place(*place))
+        }
         Happening::Shortened(place) => format!(
             "{} has lost records that were not synced",
             names.place(*place)

@@ -15,7 +15,7 @@ const fn steady(ms: u32) -> Waits {
 }
 
 /// Records wait so many ms for the disk of each node.
-fn disks(waits_ms: &[u32]) -> Vec<Readings> {
+pub(super) fn disks(waits_ms: &[u32]) -> Vec<Readings> {
     let reading = |ms: &u32| Readings {
         disk: Some(steady(*ms)),
         ..Readings::default()
@@ -63,7 +63,7 @@ fn slow_links(is_slow: impl Fn(i32, i32) -> bool) -> Vec<Readings> {
 
 impl Bench {
     /// The nodes from 1 on send these readings for so long, twice a second.
-    fn measures(&mut self, ms: i64, all: &[Readings]) {
+    pub(super) fn measures(&mut self, ms: i64, all: &[Readings]) {
         for _ in 0..ms / 500 {
             self.node.now.mono = self.node.now.mono.plus_ms(500);
             self.node.now.wall_ms += 500;
@@ -190,12 +190,12 @@ fn silence_counts_if_two_notice_it_and_records_wait() {
 }
 
 #[test]
-fn a_slow_leader_hands_over_and_leaves_the_isr_in_one_entry() {
+fn a_slow_leader_hands_over_and_leaves_the_isr() {
     let mut bench = Bench::new();
     let before = bench.node.published.offset();
     bench.measures(1_000, &disks(&[100, 1, 2]));
     assert_eq!(bench.state(), "[2] slow, isr [2, 3], elr []");
-    assert_eq!(bench.node.published.offset(), before.next());
+    assert_eq!(bench.node.published.offset().since(before), 2);
     let aside = bench.node.published.aside(NodeId(1)).unwrap();
     assert_eq!((aside.own_us, aside.others_us), (100_000, 2_000));
 
@@ -204,10 +204,7 @@ fn a_slow_leader_hands_over_and_leaves_the_isr_in_one_entry() {
     assert_eq!(bench.state(), "[2] slow, isr [2, 3], elr []");
 }
 
-killed_by!(
-    AsideLeadsOn,
-    a_slow_leader_hands_over_and_leaves_the_isr_in_one_entry
-);
+killed_by!(AsideLeadsOn, a_slow_leader_hands_over_and_leaves_the_isr);
 
 #[test]
 fn a_new_partition_begins_without_the_node() {

@@ -7,7 +7,7 @@ use crate::{ElectLeaders, Reassign};
 
 impl Bench {
     /// With an empty broker 4.
-    fn of_four() -> Self {
+    pub(super) fn of_four() -> Self {
         let mut bench = Self::new();
         bench.starts(4, Past::Crashed).unwrap();
         bench
@@ -41,7 +41,7 @@ impl Bench {
     }
 
     /// An empty target cancels.
-    fn moves(&mut self, target: &[i32]) -> Result<(), ErrorCode> {
+    pub(super) fn moves(&mut self, target: &[i32]) -> Result<(), ErrorCode> {
         let partition = self.node.published.partitions().next().unwrap().0;
         let target = (!target.is_empty()).then(|| target.iter().copied().map(NodeId).collect());
         let partitions = vec![(partition, target)];
@@ -52,7 +52,7 @@ impl Bench {
         }))
     }
 
-    fn elects(&mut self, is_unclean: bool) -> Result<(), ErrorCode> {
+    pub(super) fn elects(&mut self, is_unclean: bool) -> Result<(), ErrorCode> {
         let partitions = vec![self.node.published.partitions().next().unwrap().0];
         self.asks(ControllerRequest::ElectLeaders(ElectLeaders {
             partitions,

@@ -38,6 +38,13 @@ fn a_record_with_acks_1_may_vanish_with_its_leader_until_it_is_shown() {
     let acked = "p1 sends #1 a-0 acks=1: x; p1 acked #1 0; p2 sends #1 a-0: y";
     let replaced = "c1 reads a-0 0 via=1: 0=y";
     check(&[acked, ELECTION, replaced], None);
+    let handover = "handed-over a-0 epoch=1";
+    check(
+        &[acked, handover, ELECTION, replaced],
+        Some(Rule::Inconsistent),
+    );
+    let failure = "leads a-0 broker=1 epoch=2";
+    check(&[acked, handover, ELECTION, failure, replaced], None);
     check(&[acked, "c1 reads a-0 0: 0=y"], Some(Rule::Inconsistent));
     check(
         &[acked, ". end a-0 1", ELECTION, replaced],

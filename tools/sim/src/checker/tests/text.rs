@@ -74,6 +74,7 @@ impl Line<'_> {
                 coordinates: self.has("groups"),
             },
             "resigns" => Happening::Resigns(place(self.words[1]), self.number("epoch", 0)),
+            "handed-over" => Happening::HandedOver(place(self.words[1]), self.number("epoch", 0)),
             "shortened" => Happening::Shortened(place(self.words[1])),
             "anew" => Happening::BeganAnew(
                 place(self.words[1]),

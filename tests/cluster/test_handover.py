@@ -1,0 +1,90 @@
+"""No planned change of leader loses or doubles a record, also with `acks=1` and without idempotence."""
+
+import signal
+import time
+from collections import Counter
+from collections.abc import Callable
+
+import pytest
+from confluent_kafka.admin import NewTopic
+
+from cluster.wal_links import wal_links
+from support.clusters import Cluster, partitions_of
+from support.injecting import SYNCS, WRITES, SlowCalls
+from support.nodes import Node
+from support.requests import ask
+from support.routes import call, move_lead
+from support.writer import Writer
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
+
+# Followers get each record this much later than their leader, and it hears of that later still.
+DELAY_S = 0.15
+
+
+def reassign(node: Node, replicas: list[int]) -> None:
+    topics = [{"name": "t", "partitions": [{"partitionIndex": 0, "replicas": replicas}]}]
+    call(node, ask("AlterPartitionReassignments", "", timeoutMs=30_000, topics=topics))
+
+
+def wait_replaced(cluster: Cluster) -> None:
+    cluster.wait_for("t", "another leader", lambda it: it.leader in (2, 3), cluster.nodes[1:])
+
+
+def stop(cluster: Cluster) -> None:
+    """And the return of the leadership after the restart."""
+    cluster.node(1).stop()
+    wait_replaced(cluster)
+    cluster.node(1).start()
+    cluster.wait_healed("t")
+
+
+def elect(cluster: Cluster) -> None:
+    move_lead(cluster.node(3), "t", [2, 1, 3])
+    assert partitions_of(cluster.node(3), "t")[0].leader == 2, "the answer came before the election"
+
+
+def move(cluster: Cluster) -> None:
+    reassign(cluster.node(3), [2, 3])
+    wait_replaced(cluster)
+
+
+def demote(cluster: Cluster) -> None:
+    with SlowCalls(cluster.node(1), [], f"{WRITES},{SYNCS}", "enter", 0.05):
+        wait_replaced(cluster)
+
+
+@pytest.mark.parametrize("acks", ["1", "all"])
+@pytest.mark.parametrize("change", [stop, elect, move, demote])
+def test_each_record_is_there_once(cluster: Cluster, change: Callable[[Cluster], None], acks: str):
+    with wal_links(cluster) as links:
+        # Only a restart is followed by an election that nobody has asked for.
+        cluster.start({"auto.leader.rebalance.enable": str(change is stop).lower()})
+        cluster.create(NewTopic("t", 1, replica_assignment=[[1, 2, 3]]))
+        cluster.wait_healed("t")
+        for link in links.values():
+            link.delay_s = DELAY_S
+        with Writer(cluster, "t", 300, acks=acks, enable_idempotence="false") as writer:
+            change(cluster)
+            writer.wait_for_progress()
+        (stored,) = cluster.read("t", writer.acks[-1][1] + 1)
+        cluster.stop()
+    copies = Counter(entry.value for entry in stored)
+    lost, doubled = sum(not copies[it.value] for it in writer.sent), len(stored) - len(copies)
+    assert (lost, doubled) == (0, 0)
+
+
+def test_a_leader_that_stands_still_is_not_waited_for_long(cluster: Cluster):
+    cluster.start({"auto.leader.rebalance.enable": "false"})
+    controller = cluster.controller()
+    leader, successor = cluster.others(controller)
+    cluster.create(NewTopic("t", 1, replica_assignment=[[leader.node_id, successor.node_id, controller.node_id]]))
+    cluster.wait_healed("t")
+    leader.process.send_signal(signal.SIGSTOP)
+    try:
+        began = time.monotonic()
+        move_lead(controller, "t", [successor.node_id, leader.node_id, controller.node_id])
+        assert time.monotonic() - began < 8
+        assert partitions_of(controller, "t")[0].leader == successor.node_id
+    finally:
+        leader.process.send_signal(signal.SIGCONT)
