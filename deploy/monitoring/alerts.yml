@@ -49,7 +49,7 @@ groups:
         annotations:
           summary: "Node {{ $labels.node_id }} of {{ $labels.job }} is demoted: {{ $labels.sickness }}"
           description: >-
-            {{ if ne $labels.sickness "full-disk" }}It took
+            {{ if and (ne $labels.sickness "full-disk") (ne $labels.sickness "unreachable") }}It took
             {{ with printf "max(chronik_set_aside_measured_seconds{job='%s',node_id='%s',of='own'})" $labels.job $labels.node_id | query }}{{ . | first | value | humanizeDuration }}{{ end }},
             and the others
             {{ with printf "max(chronik_set_aside_measured_seconds{job='%s',node_id='%s',of='others'})" $labels.job $labels.node_id | query }}{{ . | first | value | humanizeDuration }}{{ end }}.{{ end }}

@@ -31,7 +31,7 @@ pub struct Aside {
     pub since_ms: i64,
     /// The same at the node's return; `None` while it is aside.
     pub until_ms: Option<i64>,
-    /// What was measured of the node at the verdict, in microseconds; 0 for a full disk.
+    /// What was measured of the node at the verdict, in microseconds; 0 if it is full or unreachable.
     pub own_us: u32,
     /// The same of the slowest node that it was compared with.
     pub others_us: u32,
@@ -52,21 +52,24 @@ pub enum Sickness {
     Silent,
     /// Its disk is full.
     FullDisk,
+    /// Most brokers can not reach it at the listener for replication, or it can not reach them there.
+    Unreachable,
 }
 
 // `docs/internals/formats/metadata-snapshot.md` has the bytes.
 fields! { metadata:
     struct Aside { sickness, since_ms, own_us, others_us, relapses, until_ms, is_behind }
-    enum Sickness { 0 => SlowDisk, 1 => SlowAnswers, 2 => Silent, 3 => FullDisk }
+    enum Sickness { 0 => SlowDisk, 1 => SlowAnswers, 2 => Silent, 3 => FullDisk, 4 => Unreachable }
 }
 
 impl Sickness {
     /// Every sickness.
-    pub const ALL: [Self; 4] = [
+    pub const ALL: [Self; 5] = [
         Self::SlowDisk,
         Self::SlowAnswers,
         Self::Silent,
         Self::FullDisk,
+        Self::Unreachable,
     ];
 
     /// One word, for logs and labels.
@@ -77,6 +80,7 @@ impl Sickness {
             Self::SlowAnswers => "slow-answers",
             Self::Silent => "silent",
             Self::FullDisk => "full-disk",
+            Self::Unreachable => "unreachable",
         }
     }
 
@@ -84,7 +88,7 @@ impl Sickness {
     #[must_use]
     pub const fn cause(self) -> Cause {
         match self {
-            Self::SlowDisk | Self::SlowAnswers | Self::Silent => Cause::Slow,
+            Self::SlowDisk | Self::SlowAnswers | Self::Silent | Self::Unreachable => Cause::Slow,
             Self::FullDisk => Cause::Full,
         }
     }

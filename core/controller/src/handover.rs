@@ -75,7 +75,8 @@ impl MetadataImage {
 
     /// Whether a successor can get records from this leader.
     fn hands_over(&self, leader: NodeId) -> bool {
-        let is_cut_off = (self.aside(leader)).is_some_and(|it| it.sickness == Sickness::Silent);
+        let is_cut_off = (self.aside(leader))
+            .is_some_and(|it| matches!(it.sickness, Sickness::Silent | Sickness::Unreachable));
         self.level() >= Level::FOUR && !is_cut_off
     }
 }

@@ -7,7 +7,7 @@
 //! only a cluster of level 1 has others.
 
 use bytes::Bytes;
-use chronik_model::codec::{Encode, Input};
+use chronik_model::codec::{Decode, Encode, Input};
 use chronik_model::{
     BrokerEpoch, Form, LeaderEpoch, Level, NodeId, Offset, TopicPartition, fields,
 };
@@ -86,7 +86,7 @@ pub struct LogEnd {
 }
 
 fields! { metadata:
-    struct Heartbeat { node_id, broker_epoch, applied, wish, reports, readings with UnlessEmpty }
+    struct Heartbeat { node_id, broker_epoch, applied, wish, reports, readings with UnlessEmpty("readings") }
     enum BrokerWish {
         0 => Stay, 1 => Unfence, 2 => Fence(cause),
         3 => StayWithin(replicas) uses Form::Field("replica limit"),
@@ -123,22 +123,29 @@ impl Heartbeat {
     }
 }
 
-/// Adapter for the readings at the end. A heartbeat has one encoding, so empty readings that take bytes are damage.
-struct UnlessEmpty;
+/// Adapter for a last field, with the name of its form. A heartbeat has one encoding, so an empty one that takes bytes is
+/// damage.
+pub(crate) struct UnlessEmpty(pub(crate) &'static str);
 
 impl UnlessEmpty {
-    fn write(self, readings: &Readings, out: &mut Writer<'_>) {
-        if *readings != Readings::default() {
-            out.uses(Form::Field("readings"));
-            readings.write(out);
+    pub(crate) fn write<'a, T>(self, value: &T, out: &mut Writer<'a>)
+    where
+        T: Default + PartialEq + Encode<Writer<'a>>,
+    {
+        if *value != T::default() {
+            out.uses(Form::Field(self.0));
+            value.write(out);
         }
     }
 
-    fn read(self, input: &mut Reader<'_>) -> Result<Readings, DecodeError> {
+    pub(crate) fn read<'a, T>(self, input: &mut Reader<'a>) -> Result<T, DecodeError>
+    where
+        T: Default + PartialEq + Decode<Reader<'a>>,
+    {
         if input.rest().is_empty() {
-            return Ok(Readings::default());
+            return Ok(T::default());
         }
-        let readings = Some(input.read()?).filter(|it| *it != Readings::default());
-        readings.ok_or(DecodeError::Invalid("readings"))
+        let value = Some(input.read()?).filter(|it| *it != T::default());
+        value.ok_or(DecodeError::Invalid(self.0))
     }
 }

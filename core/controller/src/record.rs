@@ -18,7 +18,7 @@ use chronik_model::{
 use chronik_security::acl::Acl;
 use chronik_security::quotas;
 
-use crate::aside::Aside;
+use crate::aside::{Aside, Sickness};
 use crate::cause::Cause;
 use crate::codec::DecodeError;
 use crate::codec::metadata::{self, Encoded, OwnDialect, Reader, Writer};
@@ -220,7 +220,7 @@ fields! { metadata:
         16 => Login(LoginRecord::Origin(origin)) as [origin],
         17 => Login(LoginRecord::Token(token)) as [token],
         18 => Login(LoginRecord::TokenRemoved(id)) as [id],
-        24 => BrokerSetAside { node_id, aside },
+        BROKER_SET_ASIDE => BrokerSetAside { node_id, aside },
         32 => LevelRaised(level),
         33 => Turn(turn),
         34 => Mirror(record) as [record with OwnDialect],
@@ -323,6 +323,10 @@ fn encode_entry(records: &[MetadataRecord]) -> Encoded {
 
 /// A broker that is alone writes version 0 only.
 fn version_of(record: &MetadataRecord) -> u8 {
+    if matches!(record, MetadataRecord::BrokerSetAside { aside, .. } if aside.sickness == Sickness::Unreachable)
+    {
+        return UNREACHABLE_VERSION;
+    }
     let is_of_cluster = if let MetadataRecord::PartitionCreated(partition)
     | MetadataRecord::PartitionChanged(partition) = record
     {
@@ -347,6 +351,7 @@ fn version_of(record: &MetadataRecord) -> u8 {
 const fn newest_version(kind: u8) -> u8 {
     match kind {
         BROKER_REGISTERED => CLUSTER_VERSION,
+        BROKER_SET_ASIDE => UNREACHABLE_VERSION,
         PARTITION_CREATED | PARTITION_CHANGED => HANDOVER_VERSION,
         _ => VERSION,
     }
@@ -400,6 +405,8 @@ const CLUSTER_VERSION: u8 = 1;
 const MOVE_VERSION: u8 = 2;
 /// A partition whose leader hands over.
 const HANDOVER_VERSION: u8 = 3;
+/// A broker that is set aside as unreachable.
+const UNREACHABLE_VERSION: u8 = 1;
 /// Kinds with this bit may be skipped by versions that do not know them.
 const IGNORABLE: u8 = 0x80;
 
@@ -407,6 +414,7 @@ const BROKER_REGISTERED: u8 = 2;
 const PARTITION_CREATED: u8 = 4;
 const PARTITION_CHANGED: u8 = 8;
 const MEMBERS: u8 = 10;
+const BROKER_SET_ASIDE: u8 = 24;
 
 const TARGET_TOPIC: u8 = 0;
 const TARGET_BROKER: u8 = 1;

@@ -48,6 +48,9 @@ pub enum PeersInput {
     PingAll,
     /// Ping every node that has answered the last one; [`Sign::Echoes`] follows at once.
     Probe,
+    /// Ask those of these brokers for a sign at the listener for replication that have given none there since the last time.
+    /// [`Sign::Reached`] follows at once.
+    Reach(Vec<NodeId>),
     /// The cluster or its nodes have changed.
     Roster(Roster),
     /// Introduce this node at these addresses; [`Greeting::Answered`] or [`Greeting::Ignored`] follows for each.

@@ -125,6 +125,8 @@ pub enum Sign {
     Full(ShardId, bool),
     /// The answer to [`crate::PeersInput::Probe`], for each node with a ping since the last one.
     Echoes(Vec<(NodeId, Echo)>),
+    /// The answer to [`crate::PeersInput::Reach`]: the brokers from which something has come since the last one.
+    Reached(Vec<NodeId>),
     /// The answer to [`crate::ShardInput::Awaits`], if it is yes.
     HeldBack(NodeId),
 }

@@ -20,6 +20,7 @@ pub mod mutant;
 pub mod offset;
 mod pattern;
 pub mod principal;
+pub mod reach;
 pub mod rights;
 pub mod rng;
 pub mod schema_ids;

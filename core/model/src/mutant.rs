@@ -206,6 +206,7 @@ mod chosen {
         HandoverAtOnce: "a leader hands over before its followers have what it has acknowledged",
         HandoverTakesRecords: "a leader acknowledges further records while it hands over",
         HangingLeaderAwaited: "a planned change of leader waits for a leader whose disk hangs",
+        UnreachableLeadsOn: "a node that no follower reaches keeps its partitions, because it answers pings",
         ComplaintIgnored: "a voter keeps a silent controller for which the records of another broker wait",
         SilentByItself: "a node counts as silent although the others are too",
         OneWitnessSuffices: "a node is set aside on the word of one other node",

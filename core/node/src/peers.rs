@@ -9,10 +9,11 @@ mod clocks;
 mod envelope;
 mod greetings;
 mod lane;
+mod reach;
 mod roster;
 mod watch;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use chronik_controller::{
@@ -70,6 +71,8 @@ pub struct Peers {
     links: BTreeMap<(NodeId, Lane), Link>,
     watches: BTreeMap<NodeId, Watch>,
     is_watching: bool,
+    /// The brokers from whose listener for replication something has come since the quorum was told last.
+    reached: BTreeSet<NodeId>,
     greetings: Greetings,
     clocks: Clocks,
     opened: u64,
@@ -105,6 +108,7 @@ impl Peers {
             links: BTreeMap::new(),
             watches: BTreeMap::new(),
             is_watching: false,
+            reached: BTreeSet::new(),
             greetings: Greetings::new(),
             clocks: Clocks::default(),
             opened: 0,
@@ -144,6 +148,7 @@ impl Peers {
             PeersInput::Watch => self.watch_all(now.mono),
             PeersInput::PingAll => self.watches.values_mut().for_each(Watch::hurry),
             PeersInput::Probe => self.probe(now.mono, out),
+            PeersInput::Reach(brokers) => self.reach(now, &brokers, out),
             PeersInput::Roster(roster) => self.follow(now, roster, out),
             PeersInput::Greet(addresses, hello) => {
                 let frame = envelope(&self.config, Kind::Hello, (ANYBODY, 0), &hello.encode());
@@ -377,6 +382,9 @@ impl Peers {
     }
 
     fn note_transfer(&mut self, now: Mono, id: LinkId) {
+        if let Some(key) = self.key_of(id) {
+            self.note_reached(key);
+        }
         let link = self.links.values_mut().find(|link| link.id == id);
         if let Some(link) = link.filter(|_| !mutant!(TransferHasDeadline)) {
             link.transferring_at = Some(now);
@@ -502,6 +510,7 @@ impl Peers {
             // It came in while the connection was given up.
             return Ok(());
         };
+        self.note_reached(key);
         let link = self.links.get_mut(&key).expect("it was just found");
         if matches!(key.1, Lane::Stream(_)) {
             // Any push shows that the leader is there.

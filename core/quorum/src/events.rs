@@ -163,6 +163,7 @@ fn of_aside(NodeId(node): NodeId, aside: &Aside) -> (Severity, String) {
         Sickness::Silent => {
             format!("it has not answered for {own:.0} ms. Check its host and network")
         }
+        Sickness::Unreachable => "records do not pass between it and most other nodes. Check the firewall and the wal addresses".to_owned(),
         Sickness::FullDisk => "its disk is full. Free some space".to_owned(),
     };
     let (sickness, seconds) = (aside.sickness, aside.probation().as_secs());

@@ -12,6 +12,7 @@ mod membership;
 mod observer;
 mod probes;
 mod publications;
+mod reach;
 mod relay;
 mod report;
 mod session;

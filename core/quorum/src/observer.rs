@@ -225,6 +225,7 @@ impl Observer {
             disk: disk.map(|it| at_least(it, Duration::ZERO)),
             bytes_per_s: self.bytes_per_s(),
             peers: peers.collect(),
+            unreached: Vec::new(),
         }
     }
 

@@ -30,6 +30,7 @@ impl Quorum {
     #[must_use]
     pub fn report(&self, now: Mono, pace: &mut Pace) -> RaftReport {
         let member = self.member.as_ref();
+        let unreached = member.iter().flat_map(|it| it.session.reach.unreached());
         RaftReport {
             leader: self.leader().map(|id| id.0),
             term: self.term(),
@@ -38,6 +39,7 @@ impl Quorum {
             committed: self.controller.image().offset().0.unsigned_abs(),
             due: pace.note(now, self.controller.last_entry()),
             unreachable: self.controller.unreachable().map(|id| id.0).collect(),
+            unreachable_for_records: unreached.map(|id| id.0).collect(),
         }
     }
 }

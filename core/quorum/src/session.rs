@@ -4,14 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_controller::{BrokerWish, Cause, Heartbeat, PartitionReport, Readings};
 use chronik_messages::{ClusterView, ShardId};
-use chronik_model::{IntoBTree, Mono, NodeId, TopicPartition};
+use chronik_model::{IntoBTree, Level, Mono, NodeId, TopicPartition};
 
 use super::observer::Observer;
+use super::reach::Reach;
 
 /// What this broker has to tell the controller in its heartbeats.
 #[derive(Debug, Default)]
 pub(super) struct Session {
     pub(super) observer: Observer,
+    pub(super) reach: Reach,
     /// What shards have reported, until a change of the partition outdates it.
     reports: BTreeMap<TopicPartition, PartitionReport>,
     /// Those that no heartbeat has carried yet.
@@ -115,7 +117,13 @@ impl Session {
                 .cloned()
                 .collect(),
             readings: match view.sets_nodes_aside() {
-                true => self.observer.readings(),
+                true => Readings {
+                    unreached: match view.image.level() >= Level::FOUR {
+                        true => self.reach.unreached().collect(),
+                        false => Vec::new(),
+                    },
+                    ..self.observer.readings()
+                },
                 false => Readings::default(),
             },
         })

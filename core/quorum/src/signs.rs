@@ -19,6 +19,10 @@ impl Quorum {
         } else if observer.tick(late, has_asides) {
             out.push(Message::Peers(PeersInput::Probe));
         }
+        let image = self.controller.image();
+        let reach = self.member.as_mut().map(|it| &mut it.session.reach);
+        let brokers = reach.and_then(|it| it.tick(self.node_id, image));
+        out.extend(brokers.map(PeersInput::Reach).map(Message::Peers));
     }
 
     pub(super) fn take_sign(&mut self, sign: Sign, out: &mut Vec<Message>) {
@@ -31,6 +35,11 @@ impl Quorum {
             Sign::Full(shard, is_full) => {
                 observer.set_full(shard, is_full);
                 true
+            }
+            Sign::Reached(reached) => {
+                let is_news = session.reach.unreached().next().is_some();
+                session.reach.hear(&reached);
+                is_news
             }
             Sign::HeldBack(node_id) => observer.held_back_by(node_id),
             Sign::Echoes(echoes) => {

@@ -7,11 +7,11 @@ use crate::status::{Blocker, Node, Partitions, Reason};
 /// Why others do the work of a node that runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetAside {
-    /// `slow-disk`, `slow-answers`, `silent` or `full-disk`.
+    /// `slow-disk`, `slow-answers`, `silent`, `full-disk` or `unreachable`.
     pub sickness: String,
     /// When it was set aside, in ms since 1970.
     pub since_ms: i64,
-    /// What was measured of the node then, in microseconds; 0 for a full disk.
+    /// What was measured of the node then, in microseconds; 0 if it is full or unreachable.
     pub own_us: u64,
     /// The same of the slowest node that it was compared with.
     pub others_us: u64,
@@ -31,6 +31,7 @@ impl SetAside {
             "slow-answers" => format!("it answered after {own}, and the others after {others}"),
             "silent" => format!("it gave no answer for {own}"),
             "full-disk" => "its disk was full".to_owned(),
+            "unreachable" => "records did not pass between it and most other nodes".to_owned(),
             other => other.to_owned(),
         };
         let copies = match self.one_copy_less.count {

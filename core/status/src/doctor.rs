@@ -189,6 +189,7 @@ fn of_blocker(blocker: &Blocker) -> Finding {
             "nodes",
             "Start the node, or check its process and its raft address.",
         ),
+        Reason::Unreachable => ("peers", CHECK_WAL),
         Reason::Starting
         | Reason::Leaving
         | Reason::Fenced
@@ -242,6 +243,7 @@ fn peers(status: &ClusterStatus) -> Vec<Finding> {
             )
         }));
     }
+    findings.extend(links_for_records(status));
     if findings.is_empty() && reports().count() > 1 {
         let nodes = list(reports().map(|(id, _)| id));
         findings.push(Finding::ok(
@@ -258,6 +260,26 @@ fn peers(status: &ClusterStatus) -> Vec<Finding> {
         findings.push(Finding::warning("peers", message, "Finish the upgrade."));
     }
     findings
+}
+
+/// Each broken link, or in place of them the node that is at fault.
+fn links_for_records(status: &ClusterStatus) -> Vec<Finding> {
+    let blockers = status.nodes.iter().flat_map(|it| &it.ready.blocked_by);
+    let cut_off = blockers.filter(|it| it.reason == Reason::Unreachable);
+    let mut messages = Vec::from_iter(cut_off.map(|it| it.message.clone()));
+    if messages.is_empty() {
+        let reports = || (status.nodes.iter()).filter_map(|it| Some((it.id, it.report.as_ref()?)));
+        for (id, report) in reports() {
+            let apart = reports().filter(|it| report.raft.unreachable_for_records.contains(&it.0));
+            messages.extend(apart.map(|(other, _)| {
+                format!("node {id} does not reach the wal address of node {other}")
+            }));
+        }
+    }
+    let findings = messages.into_iter();
+    findings
+        .map(|it| Finding::problem("peers", it, CHECK_WAL))
+        .collect()
 }
 
 fn replicas(status: &ClusterStatus) -> Vec<Finding> {
@@ -436,5 +458,7 @@ fn clocks(status: &ClusterStatus) -> Option<Finding> {
     ))
 }
 
+const CHECK_WAL: &str =
+    "Check the firewall between the nodes, and the wal addresses that they advertise.";
 const FREE_SPACE: &str =
     "Enlarge the disk, lower retention.ms or retention.bytes, or delete topics.";

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_model::mutant;
+use chronik_model::reach::is_cut_off;
 
 use crate::layout::Layout;
 use crate::report::{Backlog, Frozen, Report, ShardsReport};
@@ -81,6 +82,7 @@ impl Evidence<'_> {
         if report.shards.disk_hangs {
             blockers.push(Reason::Frozen.says(format!("the disk of node {id} does not answer")));
         }
+        blockers.extend(self.cut_off(id));
         if let Some(seconds) = report.starved_seconds {
             let message = format!("{prefix}requests have waited for memory for {seconds} s");
             blockers.push(Reason::OutOfMemory.says(message));
@@ -103,6 +105,28 @@ impl Evidence<'_> {
             self.apart_from_controller(id, report)
         });
         blockers
+    }
+
+    /// Set if the node is at fault for links on which records do not pass (rule S7).
+    fn cut_off(&self, id: Node) -> Option<Blocker> {
+        let reports = self.reports.iter().filter(|(_, it)| it.epoch.is_some());
+        let all = Vec::from_iter(reports.map(|(id, it)| (*id, &*it.raft.unreachable_for_records)));
+        let has_cuts = all.iter().any(|it| !it.1.is_empty());
+        (has_cuts && is_cut_off(id, &all)).then_some(())?;
+        let callers = Vec::from_iter(all.iter().filter(|it| it.1.contains(&id)).map(|it| it.0));
+        let called = &self.reports.get(&id)?.raft.unreachable_for_records;
+        Some(
+            Reason::Unreachable.says(match callers.len() >= called.len() {
+                true => format!(
+                    "node {id} does not answer nodes {} at its wal address",
+                    list(callers)
+                ),
+                false => format!(
+                    "node {id} does not reach the wal addresses of nodes {}",
+                    list(called.iter().copied())
+                ),
+            }),
+        )
     }
 
     fn apart_from_controller(&self, id: Node, report: &Report) -> Option<Blocker> {
@@ -159,15 +183,16 @@ impl Evidence<'_> {
         is_partial.then(|| Reason::Busy.says(format!("node {id} is too busy to report in full")))
     }
 
-    /// What all leaders say of one follower.
+    /// What all leaders say of one follower. It is not at fault for a leader that nobody reaches.
     pub(crate) fn backlog(
         &self,
         id: Node,
         kind: fn(&ShardsReport) -> &BTreeMap<Node, Backlog>,
     ) -> Option<Backlog> {
-        let reports = self.reports.values();
-        let parts = reports.filter_map(|report| kind(&report.shards).get(&id));
-        parts.copied().reduce(Backlog::plus)
+        let reports = self.reports.iter();
+        let parts = reports.filter_map(|(leader, it)| Some((*leader, *kind(&it.shards).get(&id)?)));
+        let parts = parts.filter(|(leader, _)| self.cut_off(*leader).is_none());
+        parts.map(|it| it.1).reduce(Backlog::plus)
     }
 
     pub(crate) fn quorum(&self) -> QuorumStatus {

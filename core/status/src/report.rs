@@ -93,6 +93,9 @@ pub struct RaftReport {
     pub due: u64,
     /// The nodes with which it has no connection.
     pub unreachable: Vec<Node>,
+    /// The live brokers that do not answer it at their listener for replication.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unreachable_for_records: Vec<Node>,
 }
 
 /// Remembers where the metadata log ended one to two seconds ago. In a sound cluster every node has acted on that much,

@@ -233,6 +233,8 @@ pub enum Reason {
     StaleMetadata,
     /// A node does not answer.
     Silent,
+    /// Records do not pass between a node and most others.
+    Unreachable,
     /// A node does not serve yet.
     Starting,
     /// A node hands over its work.
@@ -243,7 +245,7 @@ pub enum Reason {
     Offline,
     /// A disk is full.
     DiskFull,
-    /// A node is set aside as slow, silent or full.
+    /// A node is set aside as slow, silent, full or unreachable.
     SetAside,
     /// A thread or a disk stands still.
     Frozen,

@@ -203,10 +203,13 @@ fn is_enough(evidence: &Evidence<'_>, want: Want) -> bool {
     let own = evidence.reports.get(&evidence.own);
     let unreachable = &own.expect("a round begins with it").raft.unreachable;
     let is_settled = |id| evidence.reports.contains_key(id) || unreachable.contains(id);
+    // Only the reports of all nodes tell which one is at fault.
+    let mut reports = evidence.reports.values();
+    let has_cuts = reports.any(|it| !it.raft.unreachable_for_records.is_empty());
     match evidence.doubt() {
         // The entries are on their way.
         Some(doubt) if doubt.reason == Reason::StaleMetadata => false,
-        None if want == Want::Readiness => true,
+        None if want == Want::Readiness && !has_cuts => true,
         Some(_) | None => evidence.layout.nodes.keys().all(is_settled),
     }
 }

@@ -73,11 +73,13 @@ pub enum FaultKind {
     Silence,
     /// The disk is slow on and off.
     FlappingDisk,
+    /// Bytes stand still on the connections of brokers to its listener for replication, or on its own to theirs.
+    ClosedPort,
 }
 
 impl FaultKind {
     /// Every kind with its name.
-    pub const ALL: [(Self, &'static str); 30] = [
+    pub const ALL: [(Self, &'static str); 31] = [
         (Self::Crash, "crash"),
         (Self::Power, "power"),
         (Self::Torn, "torn"),
@@ -108,6 +110,7 @@ impl FaultKind {
         (Self::FullDisk, "full-disk"),
         (Self::Silence, "silence"),
         (Self::FlappingDisk, "flapping-disk"),
+        (Self::ClosedPort, "closed-port"),
     ];
 
     /// Whether it happens in clusters only.
@@ -135,6 +138,7 @@ impl FaultKind {
                 | Self::FullDisk
                 | Self::Silence
                 | Self::FlappingDisk
+                | Self::ClosedPort
         )
     }
 

@@ -3,6 +3,7 @@
 use chronik_model::{NodeId, fields};
 
 use crate::codec::metadata;
+use crate::heartbeat::UnlessEmpty;
 
 /// No disk is slow for which records wait less, in microseconds.
 pub(super) const DISK_FLOOR_US: u32 = 25_000;
@@ -20,6 +21,8 @@ pub struct Readings {
     pub bytes_per_s: u64,
     /// The live brokers that it has pinged.
     pub peers: Vec<PeerReading>,
+    /// The live brokers that it can not reach at the listener for replication, also while it writes nothing.
+    pub unreached: Vec<NodeId>,
 }
 
 /// The bounds of a time that varies. A node is slow if its least is several times the most of others. So neither the
@@ -46,7 +49,7 @@ pub struct PeerReading {
 }
 
 fields! { metadata:
-    struct Readings { is_full, disk, bytes_per_s, peers }
+    struct Readings { is_full, disk, bytes_per_s, peers, unreached with UnlessEmpty("unreached") }
     struct Waits { least_us, most_us }
     struct PeerReading { node_id, answers, is_silent, holds_back }
 }

@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_model::{Level, Mono, NodeId, Now, Offset, mutant};
+use chronik_model::reach::is_cut_off;
+use chronik_model::{IntoBTree, Level, Mono, NodeId, Now, Offset, mutant};
 
 use super::diagnosis::{Finding, diagnose};
 use super::{Aside, Readings, Sickness};
@@ -13,6 +14,10 @@ use crate::image::MetadataImage;
 
 /// Older readings are not compared. A broker that measures sends new ones every 300 ms.
 const FRESH: Duration = Duration::from_millis(700);
+/// Older ones do not tell which brokers reach each other. An idle broker sends them with each heartbeat.
+const FRESH_REACH: Duration = Duration::from_secs(3);
+/// Brokers notice broken links at different times. A node is cut off if it stands out for this long.
+const LASTING_CUT: Duration = Duration::from_millis(1_500);
 /// Equal disks fill together, and get their space back together. What happens to them within this time is one entry.
 const TOGETHER: Duration = Duration::from_millis(300);
 /// A disk hangs that has made nothing durable while records have waited this long, in microseconds.
@@ -29,6 +34,8 @@ pub(crate) struct Triage {
     unwell_at: BTreeMap<NodeId, Mono>,
     /// Since when a broker says that it is full, and is not set aside for it.
     filled_at: Option<Mono>,
+    /// Since when each node is cut off from the records of the others.
+    cut_at: BTreeMap<NodeId, Mono>,
     has_news: bool,
     /// The metadata in which the nodes that are behind were last looked for.
     looked_at: Option<Offset>,
@@ -95,6 +102,7 @@ impl Triage {
     /// New findings. Notes which of the nodes that are aside are still unwell.
     fn judge(&mut self, now: Now, image: &MetadataImage) -> Vec<(NodeId, Aside)> {
         let is_settled = self.are_full_disks_settled(now.mono, image);
+        self.find_cuts(now.mono);
         let fresh = self.readings.iter();
         let fresh = fresh.filter(|(_, (at, _))| now.mono.since(*at) <= FRESH);
         let fresh: Vec<_> = fresh.map(|(node_id, (_, it))| (*node_id, it)).collect();
@@ -102,8 +110,12 @@ impl Triage {
         let mut verdicts = Vec::new();
         for node_id in image.live_brokers().map(|it| it.node_id) {
             let is_full = self.readings.get(&node_id).is_some_and(|it| it.1.is_full);
+            let cut_at = self.cut_at.get(&node_id);
             let found = match is_full {
                 true => is_settled.then_some(FULL),
+                false if cut_at.is_some_and(|at| *at + LASTING_CUT <= now.mono) => {
+                    Some(UNREACHABLE)
+                }
                 false => is_alarm
                     .then(|| diagnose(node_id, &fresh, image.aside(node_id).is_some()))
                     .flatten(),
@@ -114,13 +126,26 @@ impl Triage {
                 continue;
             };
             let unwell_at = self.unwell_at.entry(node_id).or_insert(now.mono);
-            if is_full || found.is_some() {
+            if is_full || cut_at.is_some() || found.is_some() {
                 *unwell_at = now.mono;
             }
             let news = found.filter(|it| corrects(it.sickness, aside.sickness));
             verdicts.extend(news.map(|found| (node_id, with_finding(*aside, found))));
         }
         verdicts
+    }
+
+    /// Rule S7. A node that is not heard at all is silent, and not cut off.
+    fn find_cuts(&mut self, now: Mono) {
+        let heard = self
+            .readings
+            .iter()
+            .filter(|(_, (at, _))| now.since(*at) <= FRESH_REACH);
+        let all = Vec::from_iter(heard.map(|(node_id, (_, it))| (*node_id, &*it.unreached)));
+        let has_cuts = all.iter().any(|it| !it.1.is_empty()) && !mutant!(UnreachableLeadsOn);
+        let cut = all.iter().filter(|it| has_cuts && is_cut_off(it.0, &all));
+        let since = |node_id| self.cut_at.get(&node_id).copied().unwrap_or(now);
+        self.cut_at = cut.map(|it| (it.0, since(it.0))).into_btree();
     }
 
     /// Whether other brokers have had their time to say that they are full too.
@@ -137,6 +162,11 @@ const FULL: Finding = Finding {
     sickness: Sickness::FullDisk,
     own_us: 0,
     others_us: 0,
+};
+
+const UNREACHABLE: Finding = Finding {
+    sickness: Sickness::Unreachable,
+    ..FULL
 };
 
 fn set_aside(now_ms: i64, found: Finding, last: Option<&Aside>) -> Aside {
@@ -169,5 +199,6 @@ const fn with_finding(aside: Aside, found: Finding) -> Aside {
 
 /// Whether a new finding is worth a record. A node that stutters is silent first, and again and again.
 fn corrects(new: Sickness, old: Sickness) -> bool {
-    new.cause() != old.cause() || (old == Sickness::Silent && new != old)
+    new.cause() != old.cause()
+        || (new != old && (old == Sickness::Silent || new == Sickness::Unreachable))
 }

@@ -52,6 +52,7 @@ impl Form<'_> {
             // Level 4, which is not released.
             Self::Field("continued offset" | "replica limit") => FOUR,
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
+            Self::Record(24, 1) | Self::Field("unreached") => FOUR,
 
             // Level 3, which is released.
             Self::Field("clock") => THREE,
@@ -211,6 +212,7 @@ mod tests {
         "subscription",
         "tiered mirror",
         "trim",
+        "unreached",
     ];
     const TOPICS: [&str; 3] = [
         "__consumer_offsets",

@@ -23,6 +23,8 @@ pub(super) enum Lane {
     Stream(ShardId),
     /// Calls of one shard for transactions.
     Calls(ShardId, CallKind),
+    /// Questions that only show whether the listener for replication answers.
+    Reach,
 }
 
 impl Lane {
@@ -38,7 +40,7 @@ impl Lane {
     pub(super) const fn is_occasional(self) -> bool {
         matches!(
             self,
-            Self::Calls(..) | Self::Replication(..) | Self::Stream(_)
+            Self::Calls(..) | Self::Replication(..) | Self::Stream(_) | Self::Reach
         )
     }
 
@@ -47,7 +49,9 @@ impl Lane {
         let peer = peers.iter().find(|peer| peer.node_id == node_id)?;
         match self {
             Self::Votes | Self::Snapshots | Self::Controller => Some(&peer.quorum),
-            Self::Replication(..) | Self::Stream(_) | Self::Calls(..) => peer.brokers.as_ref(),
+            Self::Replication(..) | Self::Stream(_) | Self::Calls(..) | Self::Reach => {
+                peer.brokers.as_ref()
+            }
         }
     }
 }
@@ -78,7 +82,7 @@ pub(super) fn answer(
             let reply = frame.and_then(|frame| read_answer(&frame));
             Message::Quorum(QuorumInput::Answered(waiting.number, reply))
         }
-        Lane::Votes | Lane::Snapshots | Lane::Stream(_) => return None,
+        Lane::Votes | Lane::Snapshots | Lane::Stream(_) | Lane::Reach => return None,
     }))
 }
 

@@ -155,6 +155,8 @@ impl Control {
                     self.hub.journal.look_at_free_space();
                     self.links.step(PeersInput::Probe);
                 }
+                // Only the links of the shards lead to that listener.
+                reach @ Message::Peers(PeersInput::Reach(_)) => self.hub.carry([reach]),
                 Message::Peers(input) => self.links.step(input),
                 // The directory must not hear that the controller has ended before shards have its last writes.
                 Message::Shard(..) | Message::Directory(_) => drop(self.to_apply.send(message)),

@@ -7,7 +7,7 @@ use std::os::fd::AsRawFd;
 use std::time::Duration;
 
 use chronik_model::Mono;
-use chronik_node::Message;
+use chronik_node::{Message, QuorumInput};
 use mio::unix::SourceFd;
 use mio::{Events, Interest, Registry, Token};
 
@@ -67,6 +67,8 @@ impl Fetcher {
             if let Message::Shard(shard, input) = message {
                 let (hub, writes) = (&self.links.hub, writes.as_deref_mut());
                 wants_commit |= hub.take_turn(usize::from(shard.0), input, writes);
+            } else if matches!(message, Message::Quorum(QuorumInput::Sign(_))) {
+                self.links.hub.carry([message]);
             }
         }
         wants_commit

@@ -39,11 +39,14 @@ pub(crate) struct LinkThreads {
 }
 
 impl LinkThreads {
-    /// A Fetch, a report or a call goes to the fetcher, everything else to the control thread.
+    /// What is for the listener for replication goes to the fetcher, everything else to the control thread.
     pub(crate) fn send(&self, input: PeersInput) {
         let thread = match matches!(
             input,
-            PeersInput::Fetch { .. } | PeersInput::Report { .. } | PeersInput::Call { .. }
+            PeersInput::Fetch { .. }
+                | PeersInput::Report { .. }
+                | PeersInput::Call { .. }
+                | PeersInput::Reach(_)
         ) {
             true => &self.fetcher,
             false => &self.control,

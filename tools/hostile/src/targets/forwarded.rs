@@ -296,6 +296,7 @@ fn heartbeats() -> [Heartbeat; 3] {
         PartitionNews::Isr(vec![(NodeId(2), BrokerEpoch(5))]),
         PartitionNews::Log(log),
         PartitionNews::Damaged,
+        PartitionNews::HandedOver,
     ];
     let reports = news.map(|news| PartitionReport {
         partition: TopicPartition {
@@ -324,6 +325,7 @@ fn heartbeats() -> [Heartbeat; 3] {
             is_silent: true,
             holds_back: true,
         }],
+        unreached: vec![NodeId(3)],
     };
     wishes.map(|wish| Heartbeat {
         node_id: NodeId(1),

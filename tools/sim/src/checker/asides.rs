@@ -8,11 +8,12 @@ use super::elections::Elections;
 use super::rule::{Rule, Violation};
 
 /// Counters that a range of seeds with lasting faults has to move.
-pub(crate) const COUNTERS: [&str; 6] = [
+pub(crate) const COUNTERS: [&str; 7] = [
     counter(Sickness::SlowDisk),
     counter(Sickness::SlowAnswers),
     counter(Sickness::Silent),
     counter(Sickness::FullDisk),
+    counter(Sickness::Unreachable),
     "aside-and-returns",
     "aside-while-one-dies",
 ];
@@ -62,5 +63,6 @@ const fn counter(sickness: Sickness) -> &'static str {
         Sickness::SlowAnswers => "aside-slow-answers",
         Sickness::Silent => "aside-silent",
         Sickness::FullDisk => "aside-full-disk",
+        Sickness::Unreachable => "aside-unreachable",
     }
 }

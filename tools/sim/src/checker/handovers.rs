@@ -69,7 +69,7 @@ impl Handovers {
         };
         let is_timely = |since: &Mono| at < since.plus_ms(PATIENCE_MS);
         let is_awaited = match new.aside(former).map(|it| it.sickness) {
-            Some(Sickness::Silent) => false,
+            Some(Sickness::Silent | Sickness::Unreachable) => false,
             Some(Sickness::SlowDisk | Sickness::SlowAnswers | Sickness::FullDisk) => {
                 is_timely(&named)
             }

@@ -15,8 +15,9 @@ use super::{RangeArgs, check};
 /// From so many seeds on, with all faults, everything has to have happened.
 const ENOUGH_SEEDS: u64 = 400;
 /// With some options only one seed in 100 or 200 moves these counters, so a range of the usual size can miss them by chance.
-const RARE: [&str; 5] = [
+const RARE: [&str; 6] = [
     "aside-slow-answers",
+    "aside-unreachable",
     "crashes-between-raise-and-mark",
     "elections-stuck",
     "recoveries-rebuilt",

@@ -77,21 +77,27 @@ impl Host {
                 self.die(stage, true, lasts_ns, &mut rng);
                 self.replace_disk(stage);
             }
-            FaultKind::Rollback => {
-                let Some(backup) = self.backup.take() else {
-                    return false;
-                };
-                self.die(stage, true, rng.below(lasts_ns.max(1)), &mut rng);
-                self.disk = backup;
-                stage.lost(self.id, Loss::Disk);
-            }
+            FaultKind::Rollback => return self.roll_back(stage, lasts_ns, &mut rng),
             FaultKind::SlowDisk
             | FaultKind::SlowLink
             | FaultKind::Stutter
             | FaultKind::FullDisk
             | FaultKind::Silence
+            | FaultKind::ClosedPort
             | FaultKind::FlappingDisk => self.sicken(stage, &fault, number),
         }
+        true
+    }
+
+    /// False if there is no older copy of the disk.
+    fn roll_back(&mut self, stage: &mut Stage, lasts_ns: u64, rng: &mut Rng) -> bool {
+        let Some(backup) = self.backup.take() else {
+            return false;
+        };
+        let down_ns = rng.below(lasts_ns.max(1));
+        self.die(stage, true, down_ns, rng);
+        self.disk = backup;
+        stage.lost(self.id, Loss::Disk);
         true
     }
 
@@ -176,6 +182,7 @@ impl Host {
             | FaultKind::Stutter
             | FaultKind::Silence
             | FaultKind::FlappingDisk
+            | FaultKind::ClosedPort
             | FaultKind::Wipe => {}
         }
     }

@@ -55,6 +55,8 @@ impl Host {
             stage.network.silence(self.id, until);
         } else if fault.kind == FaultKind::SlowLink {
             stage.network.slow_down(fault, until);
+        } else if fault.kind == FaultKind::ClosedPort {
+            stage.network.close_port(fault, until);
         } else if fault.kind == FaultKind::FullDisk {
             self.sickness.full_until = until.max(self.sickness.full_until);
             // Mostly the server sees it coming, and the space that it keeps in reserve takes what is under way.

@@ -100,6 +100,22 @@ impl Network {
         }
     }
 
+    /// Until a time, bytes stand still on the connections of other brokers to the fault's broker, but for those of the quorum.
+    /// With bit 2 of its chance it is that broker's connections to the others, and with bit 4 only those of the next broker.
+    pub(crate) fn close_port(&mut self, fault: &Fault, until: Mono) {
+        let (broker, brokers) = (fault.broker, self.brokers());
+        let (is_outbound, is_one) = (fault.seed & 1 << 2 > 0, fault.seed & 1 << 4 > 0);
+        for distance in 1..if is_one { 2 } else { brokers } {
+            let other = BrokerId((broker.0 + distance) % brokers);
+            let pair = if is_outbound {
+                (broker, other)
+            } else {
+                (other, broker)
+            };
+            self.closed_ports.insert(pair, until);
+        }
+    }
+
     /// Lets one connection between brokers stand still now and then, so that markers and the answers to a partition's
     /// questions overtake each other. Returns whether the caller loses the connection while its marker is on its way.
     pub(super) fn delay_call(&mut self, now: Mono, id: WireId, frame: &[u8]) -> bool {
@@ -129,6 +145,7 @@ impl Network {
     /// Bytes move again.
     pub(crate) fn unclog(&mut self, broker: BrokerId) {
         self.cuts.retain(|(from, _), _| *from != broker);
+        self.closed_ports.retain(|(from, _), _| *from != broker);
         self.slow_links.retain(|(from, _), _| *from != broker);
         if let Some(ways) = self.clogged.get_mut(usize::from(broker.0)) {
             *ways = [Mono(0); 2];

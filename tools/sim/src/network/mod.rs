@@ -130,6 +130,8 @@ pub struct Network {
     clogged: Vec<[Mono; 2]>,
     /// Until when bytes stand still on their way from one broker to another.
     cuts: BTreeMap<(BrokerId, BrokerId), Mono>,
+    /// The same in both directions, on the connections that one has opened to the other's listener for replication.
+    closed_ports: BTreeMap<(BrokerId, BrokerId), Mono>,
     /// Until when bytes from one broker to another take longer, and by how many ns.
     slow_links: BTreeMap<(BrokerId, BrokerId), (Mono, u64)>,
     /// What brokers have read, and actors have not been told yet.
@@ -151,6 +153,7 @@ impl Network {
             by_caller: BTreeMap::new(),
             free: Vec::new(),
             cuts: BTreeMap::new(),
+            closed_ports: BTreeMap::new(),
             slow_links: BTreeMap::new(),
             drained: VecDeque::new(),
             clogged: vec![[Mono(0); 2]; usize::from(brokers)],
@@ -324,6 +327,8 @@ impl Network {
         };
         let far = wire.caller.broker().map(|caller| {
             let cut = self.cuts.get(&way.ends(caller, wire.broker)).copied();
+            let closed = self.closed_ports.get(&(caller, wire.broker)).copied();
+            let cut = cut.max(closed.filter(|_| wire.port != Port::Quorum));
             at(caller, way.back()).max(cut.unwrap_or(Mono(0)))
         });
         at(wire.broker, way).max(far.unwrap_or(Mono(0)))

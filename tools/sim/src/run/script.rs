@@ -244,6 +244,7 @@ fn is_in(rng: &mut Rng, kind: FaultKind, brokers: u16) -> bool {
         | FaultKind::Stutter
         | FaultKind::FullDisk
         | FaultKind::Silence
+        | FaultKind::ClosedPort
         | FaultKind::FlappingDisk => 0,
     };
     rng.below(100) < percent

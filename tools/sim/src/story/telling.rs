@@ -105,6 +105,7 @@ fn fault(fault: &Fault) -> String {
         FaultKind::FullDisk => "its disk fills up",
         FaultKind::Silence => "its host falls silent",
         FaultKind::FlappingDisk => "its disk begins to flap",
+        FaultKind::ClosedPort => "records stop passing between it and other brokers",
     };
     format!(
         "fault {}: broker {broker}, {what} (for {millis} ms)",

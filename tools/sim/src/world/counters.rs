@@ -123,5 +123,6 @@ const fn fault_name(kind: FaultKind) -> &'static str {
         FaultKind::FullDisk => "fault-full-disk",
         FaultKind::Silence => "fault-silence",
         FaultKind::FlappingDisk => "fault-flapping-disk",
+        FaultKind::ClosedPort => "fault-closed-port",
     }
 }

@@ -190,6 +190,33 @@ fn silence_counts_if_two_notice_it_and_records_wait() {
 }
 
 #[test]
+fn a_leader_that_no_follower_reaches_is_replaced_at_once_until_they_do() {
+    let cuts = |all: [&[i32]; 3]| {
+        all.map(|ids| Readings {
+            unreached: ids.iter().copied().map(NodeId).collect(),
+            ..Readings::default()
+        })
+    };
+    let mut bench = Bench::new();
+    bench.is_prompt = false;
+    bench.measures(10_000, &cuts([&[], &[1], &[]]));
+    bench.measures(1_000, &cuts([&[], &[1], &[1]]));
+    bench.measures(10_000, &cuts([&[2, 3], &[1, 3], &[1, 2]]));
+    assert_eq!(bench.asides(), []);
+    bench.measures(2_000, &cuts([&[], &[1], &[1]]));
+    assert_eq!(bench.state(), "[2] slow, isr [2, 3], elr []");
+    bench.measures(30_000, &cuts([&[], &[1], &[1]]));
+    assert_eq!(bench.asides(), [(1, Sickness::Unreachable)]);
+    bench.measures(11_000, &cuts([&[], &[], &[]]));
+    assert_eq!(bench.asides(), []);
+}
+
+killed_by!(
+    UnreachableLeadsOn,
+    a_leader_that_no_follower_reaches_is_replaced_at_once_until_they_do
+);
+
+#[test]
 fn a_slow_leader_hands_over_and_leaves_the_isr() {
     let mut bench = Bench::new();
     let before = bench.node.published.offset();

@@ -28,6 +28,8 @@ pub enum Case {
     SlowLinks,
     /// So does the link between two nodes.
     OneSlowLink,
+    /// No broker reaches one node at its listener for replication, or that node reaches none.
+    ClosedPort,
     /// Two nodes of five are slow, stutter or are full.
     TwoOfFive,
     /// One such node, and partitions have two replicas.
@@ -108,7 +110,8 @@ impl Case {
 
     /// How long its faults last, in ns.
     pub(super) fn lasts_ns(self) -> u64 {
-        SECOND * if self == Self::FlappingDisk { 3_600 } else { 8 }
+        let seconds = [(Self::FlappingDisk, 3_600), (Self::ClosedPort, 20)];
+        SECOND * seconds.iter().find(|it| it.0 == self).map_or(8, |it| it.1)
     }
 
     /// Its faults, and the brokers that may lose something for them.
@@ -138,6 +141,7 @@ impl Case {
             Self::FullDisk => one(FaultKind::FullDisk),
             Self::Silence => one(FaultKind::Silence),
             Self::SlowLinks => one(FaultKind::SlowLink),
+            Self::ClosedPort => one(FaultKind::ClosedPort),
             Self::FlappingDisk => one(FaultKind::FlappingDisk),
             Self::TwoReplicas | Self::MinIsrOfThree => one(pick(rng, &AILMENTS)),
             Self::OneSlowLink => {
@@ -181,6 +185,7 @@ impl Case {
             Self::SlowDisk | Self::Stutter | Self::SlowLinks | Self::TwoOfFive | Self::Healthy => {
                 Latency::HealthyAfter(3 * SECOND)
             }
+            Self::ClosedPort => Latency::HealthyAfter(6 * SECOND),
             Self::FullDisk => Latency::HealthyAfter(SECOND),
             // The others have to elect a controller first.
             Self::Silence if is_controller_sick => Latency::AtMost(SECOND),
