@@ -2,21 +2,26 @@
 
 import json
 import time
-from contextlib import ExitStack
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing
 from pathlib import Path
 
 import pytest
+from confluent_kafka import Consumer, KafkaError, TopicPartition
 
 from support import raw, wire
 from support.admin import create_topic
 from support.clusters import Cluster
 from support.commands import command
 from support.deadline import PATIENCE_S, watch
-from support.disks import broker_on, frozen, make_disk
+from support.disks import broker_on, drop_from_cache, frozen, make_disk
+from support.exchange import Peer, error_codes
 from support.harness import Broker
 from support.injecting import SYNCS, WRITES, HangingCalls
 from support.nodes import Node
+from support.producing import UNHEARD
 from support.reader import Reader
+from support.volumes import on_volumes
 from support.web import get_page
 from support.writer import Writer
 
@@ -126,6 +131,42 @@ def test_a_single_server_answers_on_every_event_loop(tmp_path: Path, config: dic
         offsets = [raw.produce_result(producer.receive()[1]) for producer in 2 * producers]
         assert offsets == [(wire.ERROR_NONE, offset) for offset in (10, 11) for _ in producers]
         watch("the server to be ready", lambda: get_page(server, "/readyz"), lambda it: it[0] == 200)
+
+
+@pytest.mark.root
+def test_requests_that_wait_for_a_read_end_when_others_lead(cluster: Cluster, record_property):
+    """A frozen filesystem still reads. This device does not."""
+    with on_volumes(cluster.nodes, 125) as volumes:
+        cluster.start({"chronik.memory.bytes": str(BUDGET_BYTES)})
+        cluster.create_topic("t", 3)
+        cluster.create_topic("old", 1)
+        victim, batch = cluster.leader("old"), raw.record_batch(bytes(100_000))
+        with wire.Connection(victim.port, PATIENCE_S) as producer:
+            for _ in range(BUDGET_BYTES // 2 // len(batch)):
+                assert raw.produce(producer, "old", 0, batch) == wire.ERROR_NONE
+        drop_from_cache(victim.data_dir)
+        config = {"bootstrap.servers": victim.bootstrap, "group.id": "g", "enable.auto.commit": False}
+        by_time = [{"name": "old", "partitions": [{"partitionIndex": 0, "timestamp": 0}]}]
+        with (
+            closing(Consumer(config | {"logger": UNHEARD})) as consumer,
+            closing(Peer(victim, PATIENCE_S)) as peer,
+            ThreadPoolExecutor(1) as pool,
+            volumes[cluster.nodes.index(victim)].hanging(),
+        ):
+            consumer.assign([TopicPartition("old", 0, 0)])
+            lookup = pool.submit(peer.ask, "ListOffsets", replicaId=-1, topics=by_time)
+            assert consumer.poll(2.0) is None, "the records were not read from the disk"
+            assert not lookup.done(), "the time was not looked up on the disk"
+            # Only a write shows that the disk hangs.
+            with Writer(cluster, "t"):
+                began = time.monotonic()
+                first = consumer.poll(LONGEST_WAIT_S)
+                waited_s = time.monotonic() - began
+                assert first is not None, "the consumer still waits for the node whose disk hangs"
+                assert (first.error(), first.offset()) == (None, 0)
+                assert list(error_codes(lookup.result(1.0))) == [KafkaError.NOT_LEADER_FOR_PARTITION]
+        cluster.wait_healed("old")
+    record_property("the consumer waited, once others led", f"{waited_s:.1f} s")
 
 
 def test_batches_that_bypass_the_journal_do_not_wait_for_a_hanging_follower(cluster: Cluster, record_property):

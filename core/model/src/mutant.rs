@@ -218,6 +218,7 @@ mod chosen {
         RelapseForgotten: "a node that is set aside again returns as soon as the first time",
         CutOffLeaderWrites: "a leader whose lease is over goes on taking records",
         HungLeaderKeepsLease: "a broker that can not store metadata goes on naming itself as leader",
+        DiskWaitsNeverEnd: "a request that is at the disk waits for as long as that hangs",
         BulkNotTimed: "a write or sync past the journal can hang without making the broker stuck",
         EarliestClockStamps: "while clocks disagree, the earliest one also checks and stamps records",
         OwnClockTrusted: "a broker goes by its own wall clock, however far that is from the others'",

@@ -7,6 +7,7 @@ use chronik_storage::request::DiskDone;
 use chronik_storage::store::Completion;
 use rustc_hash::FxHashMap;
 
+use super::disk_waits::{DiskWait, Verdict, ended};
 use super::{Shard, ShardOutputs};
 
 /// What waits for a control operation of the journal.
@@ -17,8 +18,9 @@ pub(crate) enum Control {
         commit: u64,
     },
     DeleteRecords {
-        asker: Asker,
-        partition: TopicPartition,
+        /// `None` once it is answered.
+        asker: Option<Asker>,
+        wait: DiskWait,
         start: Offset,
     },
     FollowLogStart {
@@ -42,6 +44,30 @@ impl Controls {
         self.waiting.insert(token, what);
         token
     }
+
+    pub(crate) fn disk_waits(&self) -> impl Iterator<Item = DiskWait> {
+        self.waiting.values().filter_map(Control::wait)
+    }
+
+    pub(crate) fn end_disk_waits(&mut self, verdict: Verdict<'_>, out: &mut ShardOutputs) {
+        let waits = (self.waiting.iter()).filter_map(|(key, it)| Some((*key, it.wait()?)));
+        for (token, error) in ended(waits, verdict) {
+            if let Some(Control::DeleteRecords { asker, .. }) = self.waiting.get_mut(&token) {
+                let asker = asker.take().expect("it waits");
+                out.answer(asker, PartitionAnswer::Failed(error));
+            }
+        }
+    }
+}
+
+impl Control {
+    /// Of the request that waits for it, if one does.
+    fn wait(&self) -> Option<DiskWait> {
+        match *self {
+            Self::DeleteRecords { asker, wait, .. } => asker.map(|_| wait),
+            Self::Persist { .. } | Self::FollowLogStart { .. } => None,
+        }
+    }
 }
 
 impl Shard {
@@ -59,11 +85,9 @@ impl Shard {
                     self.metadata.commit_is_durable(commit);
                     persisted = persisted.max(Some(sequence));
                 }
-                Some(Control::DeleteRecords {
-                    asker,
-                    partition,
-                    start,
-                }) => self.log_start_is_durable(now, asker, partition, start, out),
+                Some(Control::DeleteRecords { asker, wait, start }) => {
+                    self.log_start_is_durable(now, asker, wait.partition, start, out);
+                }
                 Some(Control::FollowLogStart {
                     partition,
                     leader_epoch,
@@ -165,13 +189,7 @@ impl Shard {
         self.replicas
             .refuse_waiting(ErrorCode::KafkaStorageError, out);
         self.coordinate(out).fail();
-        let mut controls: Vec<_> = self.controls.waiting.drain().collect();
-        controls.sort_unstable_by_key(|(token, _)| *token);
-        for (_, control) in controls {
-            if let Control::DeleteRecords { asker, .. } = control {
-                let error = ErrorCode::KafkaStorageError;
-                out.answer(asker, PartitionAnswer::Failed(error));
-            }
-        }
+        (self.controls).end_disk_waits(&|_| Some(ErrorCode::KafkaStorageError), out);
+        self.controls.waiting.clear();
     }
 }

@@ -25,6 +25,7 @@ use chronik_share::state::StateResult;
 use chronik_storage::LogSlot;
 
 use crate::calls::Calls;
+use crate::disk_waits::DiskWait;
 use crate::leading::Leading;
 use crate::maintenance::Maintenance;
 use crate::operations::{Lookups, Seeker};
@@ -269,8 +270,10 @@ impl ShareContext<'_> {
             }
             Some((slot, Some(head))) => tiering.list_offset(slot, &head, query, cx),
             Some((slot, None)) => {
+                let since = cx.now.mono;
                 let seeker = Seeker {
                     asker,
+                    wait: DiskWait { partition, since },
                     across: None,
                 };
                 cx.lookups

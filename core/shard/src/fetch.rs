@@ -92,8 +92,8 @@ impl Shard {
         let bound = isolated(fetch, fetched, bound);
         let replicas = &self.replicas;
         if replicas.led(slot).has_resigned && follower.is_none() && fetched.error.is_none() {
-            let would_hang =
-                replicas.store.is_hanging() && part.offset < replicas.held_log(slot).tail_start();
+            let is_hanging = replicas.store.is_hanging() || self.reads.has_abandoned();
+            let would_hang = is_hanging && part.offset < replicas.held_log(slot).tail_start();
             if part.offset >= bound || would_hang {
                 // If there is more, another replica has it (rule L3).
                 (fetched.error, fetched.diverging) = (ErrorCode::NotLeaderOrFollower, None);

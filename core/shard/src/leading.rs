@@ -158,6 +158,7 @@ impl Shard {
             self.coordinate(out).resign(slot);
             self.leading.replicated -= usize::from(led.replica.has_followers());
             led.refuse_waiting(error, out);
+            self.end_disk_waits(&|it| (it.partition == partition).then_some(error), out);
             self.txn
                 .waits
                 .resign(&mut self.replicas, partition, error, out);

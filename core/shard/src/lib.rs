@@ -5,6 +5,7 @@
 mod calls;
 mod coordinators;
 mod disk;
+mod disk_waits;
 mod features;
 mod feeds;
 mod fetch;
@@ -64,6 +65,7 @@ use calls::Calls;
 use coordinators::{CoordinatorRequest, Coordinators};
 pub use coordinators::{GroupCursor, ShareCursor, ShareStatus};
 use disk::Controls;
+pub use disk_waits::DiskWait;
 use following::{Following, Session};
 pub use gauges::ShardGauges;
 use leading::Leading;
@@ -163,6 +165,8 @@ pub struct Shard {
     metadata: MetadataLog,
     reads: Reads,
     lookups: Lookups,
+    /// When the requests that wait for the disk are looked at next.
+    disk_waits_due: Option<Mono>,
     coordinators: Coordinators,
     calls: Calls,
     state_calls: StateCalls,
@@ -219,6 +223,7 @@ impl Shard {
             metadata,
             reads: Reads::default(),
             lookups: Lookups::default(),
+            disk_waits_due: None,
             coordinators: Coordinators::default(),
             calls: Calls::new(&config),
             state_calls: StateCalls::default(),
@@ -349,6 +354,7 @@ impl Shard {
             .chain(self.shares.deadline())
             .chain(self.state_calls.tries.deadline())
             .chain(self.pushes.due)
+            .chain(self.disk_waits_due)
             .chain(self.coordinators.deadline());
         if self.pulse.due.is_none() {
             // No partition has a second replica.
@@ -445,6 +451,7 @@ impl Shard {
     /// What follows from any input: replies whose condition holds now, disk operations, trims.
     fn settle(&mut self, now: Now, out: &mut ShardOutputs) {
         self.replicas.store.end_run();
+        self.expire_disk_waits(now.mono, out);
         // A load that ends here may append, and so may a shard call.
         loop {
             let advanced = self.replicas.store.take_advanced();
@@ -469,6 +476,7 @@ impl Shard {
         }
         self.maintenance.compact(now, &mut self.replicas, out);
         self.answer_trim(out);
+        self.time_disk_waits(now.mono);
         self.stopwatch
             .watch_disk(now.mono, &self.replicas, self.config.id, out);
         let requests = self.replicas.store.take_requests();

@@ -11,6 +11,7 @@ use chronik_storage::{LogSlot, LogStore};
 use rustc_hash::FxHashMap;
 
 use super::disk::Control;
+use super::disk_waits::{DiskWait, Verdict, ended};
 use super::features::TierContext;
 use super::following::epoch_end;
 use super::mirror::LedMirror;
@@ -39,6 +40,7 @@ pub(super) struct Lookups {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Seeker {
     pub(super) asker: Asker,
+    pub(super) wait: DiskWait,
     /// Set for a partition with a head.
     pub(super) across: Option<Across>,
 }
@@ -153,11 +155,15 @@ impl Shard {
         out: &mut ShardOutputs,
     ) -> Result<Option<PartitionAnswer>, ErrorCode> {
         let replicas = &mut self.replicas;
-        if let Some(head) = replicas.head(replicas.led(slot).partition) {
+        let (partition, since) = (replicas.led(slot).partition, now.mono);
+        if let Some(head) = replicas.head(partition) {
             return self.with_tiering(now, out, |it, cx| it.list_offset(slot, &head, query, cx));
         }
-        let (asker, across) = (query.asker, None);
-        let seeker = Seeker { asker, across };
+        let seeker = Seeker {
+            asker: query.asker,
+            wait: DiskWait { partition, since },
+            across: None,
+        };
         self.lookups
             .list_offset(replicas, seeker, slot, query.timestamp, query.is_committed)
     }
@@ -202,9 +208,10 @@ impl Shard {
         }
         // Where the log begins so far is known here, and may not be on disk yet: it is written again.
         let start = before.max(log_start);
+        let since = now.mono;
         let token = self.controls.add(Control::DeleteRecords {
-            asker,
-            partition,
+            asker: Some(asker),
+            wait: DiskWait { partition, since },
             start,
         });
         self.replicas.store.delete_records(slot, start, Some(token));
@@ -215,26 +222,21 @@ impl Shard {
     pub(super) fn log_start_is_durable(
         &mut self,
         now: Now,
-        asker: Asker,
+        asker: Option<Asker>,
         partition: TopicPartition,
         start: Offset,
         out: &mut ShardOutputs,
     ) {
         let Some(slot) = self.replicas.led_slot(partition) else {
-            let error = if self.replicas.slot_of(partition).is_some() {
-                ErrorCode::NotLeaderOrFollower
-            } else {
-                ErrorCode::UnknownTopicOrPartition
-            };
-            return out.answer(asker, PartitionAnswer::Failed(error));
+            return assert!(asker.is_none(), "the end of a leadership ends its waits");
         };
         let since = now.mono;
-        let deletion = ParkedDeletion {
+        let deletion = asker.map(|asker| ParkedDeletion {
             asker,
             start,
             since,
-        };
-        self.replicas.led_mut(slot).deletions.push(deletion);
+        });
+        self.replicas.led_mut(slot).deletions.extend(deletion);
         self.replicas.answer_deletions(now.mono, slot, out);
         self.maintenance.remove_emptied(&mut self.replicas, slot);
         self.wake_followers(partition, out);
@@ -376,7 +378,19 @@ impl Lookups {
         }
     }
 
-    /// A lookup by time came back from disk.
+    pub(super) fn disk_waits(&self) -> impl Iterator<Item = DiskWait> {
+        self.waiting.values().map(|it| it.wait)
+    }
+
+    pub(super) fn end_disk_waits(&mut self, verdict: Verdict<'_>, out: &mut ShardOutputs) {
+        let waits = self.waiting.iter().map(|(key, it)| (*key, it.wait));
+        for (lookup, error) in ended(waits, verdict) {
+            let seeker = self.waiting.remove(&lookup).expect("it waits");
+            out.answer(seeker.asker, PartitionAnswer::Failed(error));
+        }
+    }
+
+    /// A lookup by time came back from disk. Its request may have been answered without it.
     pub(super) fn done(
         &mut self,
         replicas: &Replicas,
@@ -384,7 +398,9 @@ impl Lookups {
         result: Result<Option<TimestampHit>, DiskError>,
         out: &mut ShardOutputs,
     ) {
-        let seeker = self.waiting.remove(&lookup).expect("a lookup ends once");
+        let Some(seeker) = self.waiting.remove(&lookup) else {
+            return;
+        };
         let answer = match result {
             Ok(hit) => seeker.answer(replicas, hit),
             Err(error) => {

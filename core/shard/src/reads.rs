@@ -17,11 +17,12 @@ use chronik_storage::log::transactions;
 use chronik_storage::request::FileRange;
 use chronik_storage::select::Selected;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 pub(crate) use self::bucket::client_of;
 use self::bucket::{BucketRead, Wishes};
 use super::ShardOutputs;
+use super::disk_waits::{DiskWait, Verdict, ended};
 use super::feeds::Feeds;
 use super::replicas::Replicas;
 use super::shares::OWN_FRONTEND;
@@ -42,6 +43,8 @@ pub(crate) struct Reads {
     cold_fetches: FxHashMap<u64, ColdFetch>,
     /// Those partitions, by the tickets of their reads.
     cold_reads: FxHashMap<u64, ColdRead>,
+    /// The tickets of the reads that are still at the disk, although their fetches have gone on without them.
+    abandoned: FxHashSet<u64>,
     /// The partitions that the remote machine is asked for, by the numbers of their fetches.
     bucket_reads: FxHashMap<u64, Vec<BucketRead>>,
     /// How many rounds there were so far.
@@ -68,6 +71,7 @@ pub(crate) struct Round<'a> {
 struct ColdRead {
     fetch: u64,
     partition: TopicPartition,
+    since: Mono,
     /// The epoch in which the read began.
     leader_epoch: LeaderEpoch,
     /// The offset that was asked for.
@@ -164,8 +168,7 @@ impl Reads {
             is_urgent: fetch.replica.is_some(),
         };
         let copy = fetch.replica.map(|(node_id, _)| (partition, node_id));
-        let now = round.now;
-        let grant = self.throttles.limit(now, replicas, copy, &mut request);
+        let grant = (self.throttles).limit(round.now, replicas, copy, &mut request);
         if request.from >= request.bound || (request.max_bytes == 0 && !request.at_least_one) {
             fetched.more |= request.from < request.bound;
             return round.found.parts.push(fetched);
@@ -201,16 +204,16 @@ impl Reads {
             }
             ReadOutcome::OnDisk => {
                 let bytes = cold_bytes(replicas, fetch, slot, &request);
-                let kind = buffer_kind(fetch);
                 let read = ColdRead {
                     fetch: self.rounds,
                     partition,
+                    since: round.now,
                     from: part.offset,
                     leader_epoch,
                     part: fetched,
                     bound,
                     grant,
-                    memory: (kind, bytes),
+                    memory: (buffer_kind(fetch), bytes),
                 };
                 self.cold_reads.insert(ticket, read);
                 round.budget = round.budget.saturating_sub(bytes);
@@ -304,8 +307,9 @@ impl Reads {
         aborted: Aborted,
         out: &mut ShardOutputs,
     ) {
-        // It was the read of a coordinator that has resigned.
         let Some(mut read) = self.cold_reads.remove(&ticket) else {
+            // Or it was the read of a coordinator that has resigned.
+            self.abandoned.remove(&ticket);
             return;
         };
         if !read.still_holds(replicas) {
@@ -352,8 +356,10 @@ impl Reads {
         (next_offset, aborted): (Offset, Aborted),
         out: &mut ShardOutputs,
     ) {
-        let read = self.cold_reads.remove(&ticket);
-        let mut read = read.expect("only fetches ask for ranges");
+        let Some(mut read) = self.cold_reads.remove(&ticket) else {
+            let was_abandoned = self.abandoned.remove(&ticket);
+            return assert!(was_abandoned, "only fetches ask for ranges");
+        };
         if !read.still_holds(replicas) {
             return self.part_done(read.fetch, read.part, out);
         }
@@ -363,6 +369,24 @@ impl Reads {
         part.more = next_offset < read.bound;
         part.records = vec![ReplyPiece::File(range)];
         self.part_done(read.fetch, part, out);
+    }
+
+    pub(crate) fn disk_waits(&self) -> impl Iterator<Item = DiskWait> {
+        self.cold_reads.values().map(ColdRead::wait)
+    }
+
+    pub(crate) fn end_disk_waits(&mut self, verdict: Verdict<'_>, out: &mut ShardOutputs) {
+        let waits = self.cold_reads.iter().map(|(key, it)| (*key, it.wait()));
+        for (ticket, error) in ended(waits, verdict) {
+            let read = self.cold_reads.remove(&ticket).expect("it waits");
+            self.abandoned.insert(ticket);
+            self.part_done(read.fetch, FetchedPart { error, ..read.part }, out);
+        }
+    }
+
+    /// Whether the disk still has a read that nobody waits for any more.
+    pub(crate) fn has_abandoned(&self) -> bool {
+        !self.abandoned.is_empty()
     }
 
     fn part_done(&mut self, fetch_id: u64, part: FetchedPart, out: &mut ShardOutputs) {
@@ -418,6 +442,11 @@ fn is_within_reach(replicas: &Replicas, reach: Reach, part: &FetchPart) -> bool 
 }
 
 impl ColdRead {
+    const fn wait(&self) -> DiskWait {
+        let (partition, since) = (self.partition, self.since);
+        DiskWait { partition, since }
+    }
+
     /// Whether a read may still be answered with its records. If not, its part gets the error. A log that was cut or
     /// trimmed meanwhile gives other records than were asked for.
     fn still_holds(&mut self, replicas: &Replicas) -> bool {

@@ -180,6 +180,7 @@ impl Shard {
             .resign(&mut self.replicas, partition, error, out);
         self.reads.wake_consumers(partition, true, out);
         self.shares.note_news(partition);
+        self.hurry_disk_waits();
     }
 }
 

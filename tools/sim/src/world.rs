@@ -50,6 +50,8 @@ pub struct ShardStep<'a> {
     pub machine: &'a Shard,
     /// World time.
     pub now: Mono,
+    /// The time on its monotonic clock.
+    pub mono: Mono,
     /// The time on the clock that it goes by, in ms since 1970.
     pub wall_ms: i64,
     /// The metadata that it has got in this step.

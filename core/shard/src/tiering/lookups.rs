@@ -13,6 +13,7 @@ use chronik_tier::replica::{Source, source};
 
 use super::Tiering;
 use crate::ShardOutputs;
+use crate::disk_waits::DiskWait;
 use crate::features::TierContext;
 use crate::operations::{
     EARLIEST, EARLIEST_LOCAL, EARLIEST_PENDING_UPLOAD, LATEST_TIERED, MAX_TIMESTAMP, NOTHING,
@@ -245,6 +246,10 @@ fn look_locally(
     let slot = slot.expect("the caller has seen that this node leads");
     let seeker = Seeker {
         asker: lookup.query.asker,
+        wait: DiskWait {
+            partition: lookup.leadership.partition,
+            since: cx.now.mono,
+        },
         across: Some(Across {
             partition: lookup.leadership.partition,
             bucket_end: lookup.bucket_end,

@@ -16,6 +16,8 @@ use crate::world::ShardStep;
 const SESSION_MS: i64 = 3_000;
 /// A broker whose disk hangs has resigned so long after it has lost its last partition.
 const HANGING_MS: i64 = 3_000;
+/// From then on, no request waits longer for that disk.
+const DISK_WAIT_MS: i64 = 2_000;
 
 /// Checks that a leader which is out of touch stops writing.
 #[derive(Debug, Default)]
@@ -65,6 +67,17 @@ impl Resignations {
             return Ok(());
         }
         let (shard, store) = (step.machine, step.machine.store());
+        let waits = shard
+            .disk_waits()
+            .filter(|it| shard.heirs().contains_key(&it.partition));
+        let oldest = waits.map(|it| it.since).min();
+        if oldest.is_some_and(|since| since.plus_ms(DISK_WAIT_MS) < step.mono) {
+            let what = format!(
+                "broker {} was replaced, and keeps a request waiting for its disk, which hangs",
+                step.broker.0
+            );
+            return Err(Violation::new(Rule::Resignation, step.now, what));
+        }
         let led = store.slots().filter(|it| shard.leader_epoch(*it).is_some());
         let mut partitions = led.filter_map(|slot| Some(store.log(slot)?.partition));
         match partitions.find(|it| !shard.heirs().contains_key(it)) {

@@ -180,6 +180,7 @@ impl Node {
             shard,
             machine,
             now: stage.now,
+            mono: moment.now.mono,
             wall_ms: moment.now.wall_ms,
             new_view: new_view.as_deref(),
         });

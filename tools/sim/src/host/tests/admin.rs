@@ -205,14 +205,13 @@ impl Sim {
         (part.error_code, part.low_watermark)
     }
 
-    /// Error and offset.
-    pub(crate) fn list_offset(
+    pub(crate) fn send_list_offset(
         &mut self,
         connection: usize,
         topic: Topic,
         index: i32,
         timestamp: i64,
-    ) -> (i16, i64) {
+    ) -> Call {
         let mut part = ListOffsetsPartition::default();
         part.partition_index = index;
         part.timestamp = timestamp;
@@ -223,7 +222,19 @@ impl Sim {
         let mut request = ListOffsetsRequest::default();
         request.replica_id = BrokerId(-1);
         request.topics = vec![listed];
-        let response: ListOffsetsResponse = self.call(connection, ApiKey::ListOffsets, 7, &request);
+        self.send(connection, ApiKey::ListOffsets, 7, &request)
+    }
+
+    /// Error and offset.
+    pub(crate) fn list_offset(
+        &mut self,
+        connection: usize,
+        topic: Topic,
+        index: i32,
+        timestamp: i64,
+    ) -> (i16, i64) {
+        let call = self.send_list_offset(connection, topic, index, timestamp);
+        let response: ListOffsetsResponse = self.wait(call);
         let part = &response.topics[0].partitions[0];
         (part.error_code, part.offset)
     }

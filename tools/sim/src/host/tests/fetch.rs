@@ -4,7 +4,8 @@ use chronik_model::ErrorCode;
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::{
-    DescribeConfigsRequest, FetchResponse, ProduceResponse, StrBytes,
+    DeleteRecordsResponse, DescribeConfigsRequest, FetchResponse, ListOffsetsResponse,
+    ProduceResponse, StrBytes,
 };
 
 use super::admin::{NO_SESSION, Wait};
@@ -339,6 +340,48 @@ fn who_reads_what_is_deleted_meanwhile_is_told() {
         assert_eq!(record_bytes(&response), 0, "seed {seed}");
     }
 }
+
+#[test]
+fn l9_no_request_waits_for_the_disk_for_ever() {
+    for (seed, is_deposed) in seeds(6).zip([false, true].into_iter().cycle()) {
+        let (mut sim, producer, consumer, topic) = without_memory(seed);
+        let seeker = sim.connect(0);
+        for _ in 0..20 {
+            produce(&mut sim, producer, topic, 0);
+        }
+        sim.settle();
+        (sim.disk_held, sim.journal_held) = (true, true);
+        let fetch = sim.send_fetch(consumer, &[(topic, 0, 0)], Wait::NONE, NO_SESSION);
+        let lookup = sim.send_list_offset(seeker, topic, 0, 0);
+        sim.settle();
+        let deletion = sim.send_delete_records(producer, topic, 0, 1);
+        sim.settle();
+        sim.run_for(19_000);
+        let calls = [fetch, lookup, deletion];
+        assert_eq!(calls.map(|it| sim.answered(it)), [false; 3], "seed {seed}");
+        let expected = if is_deposed {
+            sim.depose();
+            sim.settle();
+            ErrorCode::NotLeaderOrFollower
+        } else {
+            sim.run_for(1_500);
+            ErrorCode::KafkaStorageError
+        };
+        assert_eq!(calls.map(|it| sim.answered(it)), [true; 3], "seed {seed}");
+        let errors = [
+            sim.wait::<FetchResponse>(fetch).responses[0].partitions[0].error_code,
+            sim.wait::<ListOffsetsResponse>(lookup).topics[0].partitions[0].error_code,
+            sim.wait::<DeleteRecordsResponse>(deletion).topics[0].partitions[0].error_code,
+        ];
+        assert_eq!(errors, [expected.code(); 3], "seed {seed}");
+        // What the disk brings late is dropped.
+        (sim.disk_held, sim.journal_held) = (false, false);
+        sim.settle();
+        sim.check_all_answered();
+    }
+}
+
+chronik_model::killed_by!(DiskWaitsNeverEnd, l9_no_request_waits_for_the_disk_for_ever);
 
 #[test]
 fn a_session_answers_only_what_changed() {
