@@ -10,7 +10,7 @@
 //!
 //! Nobody has to know how fast a disk or a link is, or what a batch costs there.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -19,8 +19,8 @@ use chronik_model::{Mono, mutant};
 use super::line::Lock;
 use super::{Kind, Memory, Waiter};
 
-/// Batches are counted once a connection has sent so many bytes, so that a small request costs nothing.
-pub const COUNTED_BYTES: u64 = 32 << 10;
+/// Less is not counted by itself, so that a small request costs nothing.
+const COUNTED_BYTES: u64 = 32 << 10;
 /// A connection's allowance is its part of the node's window, but no more than this.
 const CONNECTION_ALLOWANCE_BYTES: u64 = 256 << 10;
 const CONNECTION_PERIOD: Duration = Duration::from_millis(250);
@@ -63,7 +63,11 @@ struct FlowCounts {
 
 /// The window of a node.
 #[derive(Debug, Default)]
-pub(super) struct NodeFlow(Lock<NodeCounts>);
+pub(super) struct NodeFlow {
+    counts: Lock<NodeCounts>,
+    /// The sizes above are halved so many times.
+    halvings: AtomicU32,
+}
 
 #[derive(Debug, Default)]
 struct NodeCounts {
@@ -172,11 +176,23 @@ impl Drop for InFlight {
 }
 
 impl Memory {
+    /// Divides the fixed sizes of the windows by a power of two. That is for a simulator, in which a byte stands for several.
+    pub fn shrink_windows(&self, divisor: u64) {
+        self.flow.halvings.store(divisor.ilog2(), Relaxed);
+    }
+
+    /// Batches are counted once a connection has sent so many bytes.
+    #[must_use]
+    #[inline]
+    pub fn counted_bytes(&self) -> u64 {
+        self.flow.size(COUNTED_BYTES)
+    }
+
     /// Whether a Produce request of this size has to stand in [`Line::Turns`](crate::Line::Turns).
     #[must_use]
     pub fn needs_turn(&self, request_bytes: usize) -> bool {
         let bytes = request_bytes as u64;
-        bytes > COUNTED_BYTES
+        bytes > self.counted_bytes()
             && bytes > self.flow.lock().connection_allowance(self)
             && !mutant!(QueueHasNoTime)
     }
@@ -196,16 +212,24 @@ impl Memory {
 }
 
 impl NodeFlow {
+    #[inline]
+    fn size(&self, bytes: u64) -> u64 {
+        bytes >> self.halvings.load(Relaxed)
+    }
+
     fn lock(&self) -> MutexGuard<'_, NodeCounts> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl NodeCounts {
     /// Half of the share of producers is for what leaders send, and some has to be left for those who send little.
     fn window(&self, memory: &Memory) -> u64 {
-        let bytes = NODE_ALLOWANCE_BYTES + self.recent.rise(self.finished_bytes);
-        let most = MAX_NODE_WINDOW_BYTES.min(memory.produce_share() / 3);
+        let bytes = memory.flow.size(NODE_ALLOWANCE_BYTES) + self.recent.rise(self.finished_bytes);
+        let most = memory
+            .flow
+            .size(MAX_NODE_WINDOW_BYTES)
+            .min(memory.produce_share() / 3);
         bytes.min(most.max(1))
     }
 
@@ -215,11 +239,12 @@ impl NodeCounts {
 
     /// An equal part of the window for each connection that uses it.
     fn part_of_each(&self, memory: &Memory) -> u64 {
-        (self.window(memory) / self.connections.max(1)).max(COUNTED_BYTES)
+        (self.window(memory) / self.connections.max(1)).max(memory.counted_bytes())
     }
 
     fn connection_allowance(&self, memory: &Memory) -> u64 {
-        self.part_of_each(memory).min(CONNECTION_ALLOWANCE_BYTES)
+        self.part_of_each(memory)
+            .min(memory.flow.size(CONNECTION_ALLOWANCE_BYTES))
     }
 
     fn pass_time(&mut self, now: Mono) {

@@ -43,7 +43,7 @@ use chronik_model::mutant;
 
 pub use cache::Cache;
 use flow::NodeFlow;
-pub use flow::{COUNTED_BYTES, Flow, InFlight};
+pub use flow::{Flow, InFlight};
 pub use lease::{Kind, Lease};
 use line::Lines;
 pub use line::{Line, Place, Room};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_memory::{COUNTED_BYTES, Flow, InFlight};
+use chronik_memory::{Flow, InFlight};
 use chronik_messages::{ConnectionId, ShardId, ShardRequest, Ticket};
 use chronik_model::Mono;
 
@@ -79,7 +79,7 @@ impl Frontend {
     ) -> Option<(InFlight, usize)> {
         let (inflow, env) = (&mut self.connections.of_request(id).inflow, &self.env);
         inflow.uncounted_bytes += bytes;
-        if inflow.uncounted_bytes < COUNTED_BYTES {
+        if inflow.uncounted_bytes < env.config.memory.counted_bytes() {
             return None;
         }
         let new = || Flow::new(Arc::clone(&env.config.memory), env.waiter());

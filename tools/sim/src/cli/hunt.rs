@@ -52,6 +52,14 @@ const OF_TRANSACTIONS: &[Mutant] = &[
     Mutant::LateMarkerAccepted,
 ];
 
+/// Wherever these stand in the list, they need an overload.
+const OF_OVERLOADS: &[Mutant] = &[
+    Mutant::QueueHasNoTime,
+    Mutant::SegmentsPileUp,
+    Mutant::NothingPassesWindow,
+    Mutant::LoadTakenForSlowness,
+];
+
 /// The mutants from this one on need logins, ACLs, quotas, forwarding or a restore, and some of them a cluster.
 const FIRST_OF_ACCESS: Mutant = Mutant::ServedAfterFailedLogin;
 
@@ -131,6 +139,11 @@ fn worlds(chosen: Option<Mutant>) -> Vec<World> {
     if let Some(&(_, case)) = DISASTERS.iter().find(|it| Some(it.0) == chosen) {
         return vec![Box::new(move |seed| disaster(Seed(seed), case, true, None))];
     }
+    let launch =
+        |options: Options| Box::new(move |seed| Launch::draw(seed, &options).run()) as World;
+    if chosen.is_some_and(|it| OF_OVERLOADS.contains(&it)) {
+        return [1..=1, 3..=3].map(overloaded).map(launch).into();
+    }
     let has_mirrors = chosen.is_none_or(|it| OF_MIRRORS.contains(&it));
     let has_registry = chosen.is_none_or(|it| (FIRST_OF_REGISTRY..FIRST_OF_QUEUES).contains(&it));
     let mut worlds: Vec<World> = Vec::new();
@@ -149,8 +162,6 @@ fn worlds(chosen: Option<Mutant>) -> Vec<World> {
         }));
     }
     let has_bucket = chosen.is_none_or(|it| OF_TIERS.contains(&it));
-    let launch =
-        |options: Options| Box::new(move |seed| Launch::draw(seed, &options).run()) as World;
     if has_bucket {
         worlds.extend([1..=1, 3..=3].map(tiered).map(launch));
     }
@@ -165,12 +176,27 @@ fn worlds(chosen: Option<Mutant>) -> Vec<World> {
     worlds
 }
 
+/// Runs with little but an overload.
+fn overloaded(brokers: RangeInclusive<u16>) -> Options {
+    Options {
+        overload: Share::Always,
+        kinds: Vec::new(),
+        operations: 50,
+        transactions: Share::Never,
+        access: Share::Never,
+        upgrade: Share::Never,
+        queues: Share::Never,
+        ..Options::of_brokers(brokers)
+    }
+}
+
 /// Short runs with a bucket.
 fn tiered(brokers: RangeInclusive<u16>) -> Options {
     Options {
         tiering: Share::Always,
         access: Share::Never,
         queues: Share::Never,
+        overload: Share::Never,
         operations: 250,
         ..Options::of_brokers(brokers)
     }
@@ -180,6 +206,7 @@ fn tiered(brokers: RangeInclusive<u16>) -> Options {
 fn with_queues(brokers: RangeInclusive<u16>) -> Options {
     Options {
         queues: Share::Always,
+        overload: Share::Never,
         access: Share::Never,
         upgrade: Share::Never,
         ..Options::of_brokers(brokers)
@@ -211,6 +238,7 @@ fn options(chosen: Option<Mutant>) -> Vec<Options> {
         access,
         sickness: chosen.map_or(Share::Sometimes, |_| Share::Never),
         queues: chosen.map_or(Share::Sometimes, |_| Share::Never),
+        overload: chosen.map_or(Share::Sometimes, |_| Share::Never),
         upgrade,
         ..Options::of_brokers(brokers)
     });

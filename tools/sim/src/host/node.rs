@@ -123,6 +123,8 @@ impl Node {
         let (shards, frontends) = (hardware.threads.shards, hardware.threads.frontends);
         let memory_news = MemoryNews::default();
         started.memory.set_host(Box::new(memory_news.clone()));
+        let scale = setup.pace.throughput.map_or(1, |it| it.scale);
+        started.memory.shrink_windows(scale);
         let limits = FrameLimits {
             max_frame_bytes: setup.max_frame_bytes,
         };

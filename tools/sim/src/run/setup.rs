@@ -153,7 +153,7 @@ pub struct Pace {
 /// What disks and links do in a second.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Throughput {
-    /// One simulated byte counts as so many here, so that a run need not move gigabytes.
+    /// One simulated byte counts as so many here, so that a run need not move gigabytes. A power of two.
     pub scale: u64,
     /// Of each disk.
     pub disk_bytes_per_s: u64,

@@ -46,13 +46,16 @@ pub(in crate::run) fn draw(seed: Seed, setup: &mut Setup) {
     };
     let faster = u16::try_from(rng.below(3 * u64::from(setup.brokers))).map(BrokerId);
     let throughput = Throughput {
-        scale: pick(&mut rng, &[16, 32, 64, 64]),
+        scale: match has_tiny_segments {
+            true => 4,
+            false => pick(&mut rng, &[16, 32, 64, 64]),
+        },
         disk_bytes_per_s: match has_slow_links {
             true => 40_000_000,
             false => pick(&mut rng, &[12_000_000, 12_000_000, 40_000_000]),
         },
         faster: faster.ok().filter(|_| setup.brokers > 1),
-        // One tiny segment stands for several.
+        // One tiny segment stands for several, as a byte does.
         file_ns: if has_tiny_segments { 4 * MS } else { MS },
         link_bytes_per_s: Some(link_bytes_per_s),
     };
