@@ -205,15 +205,14 @@ impl Journal {
 
     /// The writes of a commit have returned. Tells the shards of every commit that is durable by that.
     fn written(&mut self, number: u64) {
-        let (now, known) = (self.hub.clock.now(), self.commits.underway().bulk_bytes());
+        let now = self.hub.clock.now();
         let (commit, took) = self.commits.written(now.mono, number);
         let bytes = commit.bytes();
         self.counters.committed(commit.batches(), bytes, took);
         // The ring's files have a fixed size. It is the later write to the segments that takes this much space.
         self.handle.segments_grow(bytes);
         pacing::committed(bytes, took);
-        let bulk_bytes = self.commits.underway().bulk_bytes();
-        if bulk_bytes != known {
+        if let Some(bulk_bytes) = self.commits.take_bulk_bytes() {
             self.tell_all(|| ShardInput::BulkBytes(bulk_bytes));
         }
         let is_left =

@@ -17,6 +17,7 @@ use super::commit::{Commit, Waiting};
 use super::frame::{CommittedFrame, SealedFrame};
 use super::ring::{JournalStart, Ring};
 use super::scheduler::{End, Outlook};
+use super::threshold::MAX_BULK_BYTES;
 use super::underway::{SMALL_COMMIT_BYTES, Underway};
 use crate::disk::{DiskError, DiskErrorKind};
 
@@ -31,6 +32,8 @@ pub struct Commits {
     waiting: Waiting,
     underway: Underway,
     was_light: bool,
+    /// What the shards were last told by [`Commits::take_bulk_bytes`].
+    bulk_bytes: u64,
     /// The directory was asked for a checkpoint that frees ring files, and has not answered.
     is_trim_asked: bool,
     has_failed: bool,
@@ -45,6 +48,7 @@ impl Commits {
             waiting: Waiting::default(),
             underway: Underway::default(),
             was_light: false,
+            bulk_bytes: MAX_BULK_BYTES,
             is_trim_asked: false,
             has_failed: false,
         }
@@ -94,6 +98,17 @@ impl Commits {
         let (commit, took) = self.underway.written(now, number);
         self.was_light = took <= LIGHT_COMMIT && commit.bytes() <= SMALL_COMMIT_BYTES;
         (commit, took)
+    }
+
+    /// From how many bytes on a log should bypass the journal, if that has changed. All logs do while three quarters of the
+    /// ring wait for a trim, so that the rest is left to the metadata (rule J29).
+    pub fn take_bulk_bytes(&mut self) -> Option<u64> {
+        let (used, files) = self.ring.usage();
+        let bytes = match 4 * used > 3 * files {
+            true => 0,
+            false => self.underway.bulk_bytes(),
+        };
+        (std::mem::replace(&mut self.bulk_bytes, bytes) != bytes).then_some(bytes)
     }
 
     /// The frames of the oldest commit if it is durable, each with the shard that is to be told.
@@ -183,5 +198,41 @@ impl Commits {
     #[must_use]
     pub const fn underway(&self) -> &Underway {
         &self.underway
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use chronik_model::LogId;
+
+    use super::*;
+    use crate::journal::format::{ChainLink, FRAME_ALIGNMENT};
+    use crate::journal::{OpenFrame, Operation};
+
+    #[test]
+    fn j29_batches_leave_the_last_quarter_of_the_ring_to_the_metadata() {
+        let link = ChainLink::start(&[3; 16], 1, 1);
+        let ring = Ring::new(
+            [3; 16],
+            16,
+            FRAME_ALIGNMENT as u64,
+            JournalStart { file: 0, link },
+        );
+        let mut commits = Commits::new(ring);
+        let seal = |_| {
+            let mut open = OpenFrame::default();
+            open.control(LogId(1), &Operation::Delete, None);
+            open.seal()
+        };
+        while commits.take_bulk_bytes().is_none() {
+            let commit = commits.place(Mono(0), None, 0..1, seal).unwrap().unwrap();
+            let number = commits.begin(Mono(0), commit).0.number();
+            let _written = commits.written(Mono(0), number);
+            assert_eq!(commits.take_durable().map(Iterator::count), Some(1));
+        }
+        assert_eq!((commits.ring().usage(), commits.bulk_bytes), ((13, 16), 0));
+        let start = commits.wanted_trim().unwrap();
+        commits.trim(start);
+        assert_eq!(commits.take_bulk_bytes(), Some(MAX_BULK_BYTES));
     }
 }

@@ -73,8 +73,7 @@ impl Underway {
         self.pace.is_slow
     }
 
-    /// A log with this many bytes on their way to the journal should [bypass it](super::threshold). The host tells all
-    /// shards when it changes.
+    /// A log with this many bytes on their way to the journal should [bypass it](super::threshold).
     #[must_use]
     pub const fn bulk_bytes(&self) -> u64 {
         self.threshold.bytes()

@@ -180,13 +180,11 @@ impl Node {
         if let Err(error) = result {
             return self.fail_journal(stage, moment, &error);
         }
-        let known = self.journal.commits.underway().bulk_bytes();
         let (commit, _) = self.journal.commits.written(stage.now, number);
         let bytes = usize::try_from(commit.bytes()).expect("it was in memory");
         stage.count("commits");
         stage.note(Note::Journal(moment.broker, bytes));
-        let bytes = self.journal.commits.underway().bulk_bytes();
-        if bytes != known {
+        if let Some(bytes) = self.journal.commits.take_bulk_bytes() {
             self.tell_shards(stage, moment, From::Journal, || {
                 ShardInput::BulkBytes(bytes)
             });
