@@ -2,6 +2,7 @@
 //! number. Times are real.
 
 use chronik_model::rng::Rng;
+use chronik_storage::journal::threshold::{MAX_BULK_BYTES, MIN_BULK_BYTES};
 
 use crate::actor::BrokerId;
 use crate::client::dice::MS;
@@ -11,7 +12,7 @@ use crate::run::setup::pick;
 use crate::run::steady::SECOND;
 use crate::run::{Hardware, Pace, Setup, Throughput};
 
-/// The load takes a disk this long if each byte is written once. That is more than its producers wait for an answer.
+/// The load takes a disk this long. That is more than its producers wait for an answer.
 const LOAD_S: u64 = 36;
 /// But it has no more simulated bytes than this.
 const MOST_BYTES: u64 = 8 << 20;
@@ -30,7 +31,7 @@ pub struct Overload {
     pub backfill: Backfill,
     /// Whether the same load also comes while faults happen.
     pub meets_faults: bool,
-    /// How long the slowest disk or link is busy with it, if the journal gets each byte too.
+    /// How long the slowest disk or link is busy with it.
     pub needs_ns: u64,
 }
 
@@ -62,7 +63,7 @@ pub(in crate::run) fn draw(seed: Seed, setup: &mut Setup) {
     equip(setup, throughput, &mut rng);
     if has_tiny_segments {
         setup.journal_file_bytes = TINY_JOURNAL_FILE_BYTES;
-        setup.journaled_batch_bytes = 32 << 10;
+        (setup.journaled_batch_bytes, setup.bulk_bytes) = (32 << 10, MAX_BULK_BYTES);
     }
 
     let scale = throughput.scale;
@@ -76,9 +77,9 @@ pub(in crate::run) fn draw(seed: Seed, setup: &mut Setup) {
         false => (LOAD_S * bytes_per_s).min(MOST_BYTES) / value_bytes,
     };
     let real_bytes = batches * value_bytes * scale;
-    // A segment is created and synced, and so is its index.
-    let files_ns = u64::from(has_tiny_segments) * batches * 4 * throughput.file_ns;
-    let disk_ns = 2 * real_bytes * SECOND / throughput.disk_bytes_per_s + files_ns;
+    // Each batch is synced. A tiny segment is created too, and so is its index.
+    let files_ns = batches * throughput.file_ns * if has_tiny_segments { 4 } else { 1 };
+    let disk_ns = real_bytes * SECOND / throughput.disk_bytes_per_s + files_ns;
     let producers = pick(&mut rng, &[1, 3, 3, 6]);
     let backfill = Backfill {
         producers,
@@ -114,7 +115,10 @@ fn equip(setup: &mut Setup, throughput: Throughput, rng: &mut Rng) {
     setup.max_pipelined = 256;
     (setup.journal_files, setup.journal_file_bytes) = (4, scaled(16 << 20));
     (setup.tail_bytes, setup.write_back_bytes) = (size(256 << 20), scaled(256 << 10));
-    (setup.bulk_bytes, setup.journaled_batch_bytes) = (scaled(1 << 20), size(4 << 20));
+    // The journal lowers this threshold to its least on a disk that is short of bytes (rule J29). It goes by real sizes,
+    // and would take every simulated commit for a small one.
+    setup.bulk_bytes = scaled(MIN_BULK_BYTES).max(2 << 10);
+    setup.journaled_batch_bytes = size(4 << 20);
     setup.lent_batch_bytes = size(4 << 20);
     setup.pace = Pace {
         message_ns: 20_000,
