@@ -1,4 +1,4 @@
-"""Other ways to send too much: over many connections, without waiting for followers, and through a forwarding listener."""
+"""Other ways to send too much: over many connections, with acks=1, and through a forwarding listener."""
 
 import time
 from collections.abc import Callable

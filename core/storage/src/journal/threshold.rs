@@ -11,13 +11,16 @@ use super::underway::SMALL_COMMIT_BYTES;
 
 /// The threshold of a disk that has bytes to spare. With a low one, many small requests have 0.4 of the speed there.
 pub const MAX_BULK_BYTES: u64 = 1 << 20;
-/// A sync writes some blocks of the filesystem's own, so less than this saves little.
-pub const MIN_BULK_BYTES: u64 = 16 << 10;
+/// A sync writes some blocks of the filesystem's own, so less than this saves little. A full batch of Java's client is a
+/// little short of 16 KiB.
+pub const MIN_BULK_BYTES: u64 = 12 << 10;
 /// What a sync takes of a disk's time, at the 3,000 operations per second that cloud volumes usually allow. One is for the
 /// batches. Logs that are synced together share the two of the filesystem's own commit.
 const SYNC_COST: Duration = Duration::from_micros(500);
 /// A large commit has waited for bytes if it took this long, and as long as four small ones.
 const LATE: Duration = Duration::from_millis(5);
+/// On such a disk small commits wait too. So it is enough that a large one takes this much longer.
+const MUCH_LATER: Duration = Duration::from_millis(20);
 /// The disk is short of bytes if late commits take half of a period. Fewer also come from a machine that is short of CPU.
 const PERIOD: Duration = Duration::from_millis(250);
 /// One stall is no shortage.
@@ -29,9 +32,9 @@ const MEMORY: Duration = Duration::from_secs(10);
 /// The threshold of one disk.
 #[derive(Debug)]
 pub(super) struct BulkThreshold {
-    /// A power of two, so that shards rarely have to be told.
+    /// The least, or a power of two, so that shards rarely have to be told.
     bytes: u64,
-    rises_at: Mono,
+    set_at: Option<Mono>,
     late: LateCommits,
     /// The time of the late commits of logs in bulk, since the threshold was set.
     late_in_bulk: Duration,
@@ -50,7 +53,7 @@ impl Default for BulkThreshold {
     fn default() -> Self {
         Self {
             bytes: MAX_BULK_BYTES,
-            rises_at: Mono::MAX,
+            set_at: None,
             late: LateCommits::default(),
             late_in_bulk: Duration::ZERO,
         }
@@ -65,10 +68,12 @@ impl BulkThreshold {
     /// A commit of `bytes` is written, on a disk that takes `small_write` for a small one.
     pub(super) fn note(&mut self, now: Mono, bytes: u64, took: Duration, small_write: Duration) {
         let is_large = bytes > SMALL_COMMIT_BYTES;
-        if is_large && took >= LATE.max(small_write * 4) && !mutant!(ScarceBytesWrittenTwice) {
+        let late = (small_write * 4).min(small_write + MUCH_LATER).max(LATE);
+        let age = self.set_at.map_or(Duration::ZERO, |at| now.since(at));
+        if is_large && took >= late && !mutant!(ScarceBytesWrittenTwice) {
             self.note_late(now, bytes, took);
-        } else if is_large || self.rises_at <= now {
-            let is_still_short = !is_large && self.late_in_bulk >= MEMORY / 10;
+        } else if is_large || age >= MEMORY {
+            let is_still_short = self.late_in_bulk > age / 10;
             self.set(now, self.bytes * if is_still_short { 1 } else { 2 });
         }
     }
@@ -98,8 +103,8 @@ impl BulkThreshold {
     }
 
     fn set(&mut self, now: Mono, bytes: u64) {
-        self.bytes = 1 << bytes.clamp(MIN_BULK_BYTES, MAX_BULK_BYTES).ilog2();
-        (self.rises_at, self.late) = (now + MEMORY, LateCommits::default());
+        self.bytes = MIN_BULK_BYTES.max(1 << bytes.clamp(1, MAX_BULK_BYTES).ilog2());
+        (self.set_at, self.late) = (Some(now), LateCommits::default());
         self.late_in_bulk = Duration::ZERO;
     }
 }
@@ -125,7 +130,8 @@ mod tests {
     #[test]
     fn j29_the_threshold_falls_on_a_disk_that_is_short_of_bytes() {
         assert_eq!(threshold(1, &SATURATED), 32);
-        assert_eq!(threshold(1, &[(0, 8_000, 400); 3]), 16);
+        assert_eq!(threshold(1, &[(0, 8_000, 400); 3]), 12);
+        assert_eq!(threshold(40, &[(0, 700, 110); 3]), 12);
     }
 
     chronik_model::killed_by!(
@@ -160,6 +166,6 @@ mod tests {
             }
             threshold.bytes() >> 10
         };
-        assert_eq!([2, 15].map(after_a_minute), [1_024, 16]);
+        assert_eq!([2, 15].map(after_a_minute), [512, 12]);
     }
 }
