@@ -102,7 +102,7 @@ struct DrawArgs {
     #[arg(long, value_enum, default_value = "sometimes")]
     queues: Share,
     /// Which seeds have disks and links with a throughput, and clients that send more
-    #[arg(long, value_enum, default_value = "never")]
+    #[arg(long, value_enum, default_value = "sometimes")]
     overload: Share,
     /// A deliberate bug to switch on
     #[cfg(mutants)]

@@ -115,6 +115,26 @@ fn records_leave_for_the_bucket_and_are_read_back() {
     }
 }
 
+/// Without flow control, the requests of the first one would wait for longer than 30 s.
+#[test]
+fn a_load_that_is_faster_than_the_disks_only_waits() {
+    for (brokers, seed) in [(1, 9), (3, 12)] {
+        let options = Options {
+            overload: Share::Always,
+            kinds: Vec::new(),
+            operations: 50,
+            transactions: Share::Never,
+            access: Share::Never,
+            upgrade: Share::Never,
+            queues: Share::Never,
+            ..Options::of_brokers(brokers..=brokers)
+        };
+        let report = Launch::draw(seed, &options).run();
+        assert_eq!(report.violation, None, "seed {seed}, {brokers} brokers");
+        assert_eq!(report.counters["overloads"], 1, "seed {seed}");
+    }
+}
+
 #[test]
 fn a_seed_decides_everything() {
     for seed in 0..TWICE {

@@ -14,7 +14,7 @@ pub enum ShareFact {
     Group {
         /// The group.
         group: ShareGroup,
-        /// Whether all faults of the run are in its history. Those of a bucket are not.
+        /// Whether all causes of delay are in the history. The faults of a bucket are not, and neither is an overload.
         is_timed: bool,
     },
     /// A ShareFetch or a ShareAcknowledge was sent.

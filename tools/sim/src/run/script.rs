@@ -91,7 +91,7 @@ impl Default for Options {
             upgrade: Share::Sometimes,
             tiering: Share::Never,
             queues: Share::Sometimes,
-            overload: Share::Never,
+            overload: Share::Sometimes,
         }
     }
 }

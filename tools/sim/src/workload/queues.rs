@@ -37,7 +37,9 @@ impl Casting<'_> {
     fn of_share_groups(&mut self) -> Vec<Box<dyn Actor>> {
         let queues = self.share_groups();
         let terms = self.terms(u64::MAX);
-        let (all, is_timed) = (queues.clone(), self.setup.tiering.is_none());
+        let is_overloaded = self.setup.overload.is_some_and(|it| it.meets_faults);
+        let is_timed = self.setup.tiering.is_none() && !is_overloaded;
+        let all = queues.clone();
         let script = async move |it: &mut Client| shares::admin::run(it, &all, is_timed).await;
         let mut actors = vec![terms.play("share administrator", script)];
         let percent = if self.setup.brokers > 1 { 150 } else { 40 };
