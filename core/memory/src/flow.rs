@@ -203,6 +203,14 @@ impl Memory {
         self.settle();
     }
 
+    /// The most that the node's window grows to. Half of the share of producers is for what leaders send, and some has to be
+    /// left for those who send little.
+    #[must_use]
+    #[inline]
+    pub fn largest_window(&self) -> u64 {
+        (self.produce_share() / 3).clamp(1, self.flow.size(MAX_NODE_WINDOW_BYTES))
+    }
+
     /// The bytes in the node's window, and its size.
     #[must_use]
     pub fn window(&self) -> (u64, u64) {
@@ -223,14 +231,9 @@ impl NodeFlow {
 }
 
 impl NodeCounts {
-    /// Half of the share of producers is for what leaders send, and some has to be left for those who send little.
     fn window(&self, memory: &Memory) -> u64 {
         let bytes = memory.flow.size(NODE_ALLOWANCE_BYTES) + self.recent.rise(self.finished_bytes);
-        let most = memory
-            .flow
-            .size(MAX_NODE_WINDOW_BYTES)
-            .min(memory.produce_share() / 3);
-        bytes.min(most.max(1))
+        bytes.min(memory.largest_window())
     }
 
     fn in_flight(&self) -> u64 {

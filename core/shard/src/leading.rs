@@ -237,7 +237,7 @@ impl Shard {
         if moved {
             self.show(slot, out);
         }
-        self.replicas.finish_in_flight(slot);
+        self.replicas.note_copied(slot);
         let view = self.replicas.view();
         let max_lag = view.broker.cluster.replica_lag_time_max;
         let log = self.replicas.held_log(slot);

@@ -278,7 +278,7 @@ impl Shard {
         if partition.replica.advance(stable) {
             self.show(slot, out);
         }
-        self.replicas.finish_in_flight(slot);
+        self.replicas.note_copied(slot);
         if is_opening {
             self.replicas.finish_opening(now, slot);
         }

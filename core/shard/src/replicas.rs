@@ -9,6 +9,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
 use chronik_controller::TopicImage;
+use chronik_memory::InFlight;
 use chronik_messages::setbacks::Setbacks;
 use chronik_messages::{ClusterView, log_config};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
@@ -39,6 +40,8 @@ pub(crate) struct Replicas {
     slots: FxHashMap<TopicPartition, LogSlot>,
     /// The same partitions, by their slots.
     partitions: Vec<Option<Partition>>,
+    /// What producers have in flight although all replicas in sync have it.
+    copied: Vec<InFlight>,
     damage: Damage,
     setbacks: Setbacks,
     /// The node has no memory for more producers.
@@ -71,6 +74,7 @@ impl Replicas {
             logs: BTreeMap::new(),
             slots: FxHashMap::default(),
             partitions: Vec::new(),
+            copied: Vec::new(),
             damage: Damage::default(),
             setbacks: Setbacks::default(),
             refuses_new_producers: false,

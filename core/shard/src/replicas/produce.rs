@@ -73,22 +73,30 @@ impl Replicas {
         if let Some(slot) = self.led_slot(partition).filter(takes_batches) {
             let end = self.held_log(slot).log_end;
             self.led_mut(slot).in_flight.push_back((end, bytes));
-            self.finish_in_flight(slot);
+            self.note_copied(slot);
         }
     }
 
     /// The leader or a follower may have more of the log. The high watermark would not do: below min ISR it stands still,
     /// while `acks=1` goes on.
     #[inline]
-    pub(crate) fn finish_in_flight(&mut self, slot: LogSlot) {
+    pub(crate) fn note_copied(&mut self, slot: LogSlot) {
         if self.led(slot).in_flight.is_empty() {
             return;
         }
         let own_end = self.held_log(slot).finished_end();
-        let led = self.led_mut(slot);
-        let end = led.replica.end_on_all_in_sync(own_end);
-        while let Some((_, bytes)) = led.in_flight.pop_front_if(|(until, _)| *until <= end) {
-            bytes.finish();
+        let end = self.led(slot).replica.end_on_all_in_sync(own_end);
+        let is_copied = |(until, _): &mut (Offset, InFlight)| *until <= end;
+        while let Some((_, bytes)) = self.led_mut(slot).in_flight.pop_front_if(is_copied) {
+            self.copied.push(bytes);
+        }
+    }
+
+    /// Ends the flight of what all replicas in sync have. While write-back is behind, producers wait for that too.
+    #[inline]
+    pub(crate) fn finish_copied(&mut self) {
+        if !self.copied.is_empty() && !self.store.is_write_back_behind() {
+            self.copied.drain(..).for_each(InFlight::finish);
         }
     }
 
