@@ -36,9 +36,10 @@ const LASTING_ANSWERS: usize = 8;
 const TICKS_PER_ANSWER: u32 = 3;
 /// A node is silent once a ping is unanswered at so many ticks. Shards are asked about it one tick earlier.
 const SILENT_TICKS: u32 = 3;
-/// It must also have been silent for so many times this broker's own longest pause, its own longest answer, and
-/// that of most others.
+/// It must also have been silent for so many times this broker's own longest pause, and the longest answer of most others.
 const SILENT_TIMES: u32 = 5;
+/// And for so many times its own longest answer. The queue of a link at most doubles in a round trip.
+const SUDDEN_TIMES: u32 = 3;
 /// Another broker's word that records wait for a node counts for so many ticks.
 const COMPLAINT_TICKS: u64 = 10;
 
@@ -160,7 +161,7 @@ impl Observer {
             // Most of the others, of which this broker is one.
             let stands_out = quick.count() * 2 >= all.len() || mutant!(SilentByItself);
             // On a link that records fill, answers come later and later, but they come.
-            let is_sudden = peer.answers.longest(tick) * SILENT_TIMES <= peer.awaited
+            let is_sudden = peer.answers.longest(tick) * SUDDEN_TIMES <= peer.awaited
                 || mutant!(LoadTakenForSlowness);
             peer.is_silent = peer.awaited_ticks >= SILENT_TICKS && stands_out && is_sudden;
         }
