@@ -64,15 +64,18 @@ def test_a_backfill_takes_no_more_memory_than_a_second_of_it(cluster: Cluster, w
 def test_small_batches_do_not_outrun_the_writes_of_their_segments(cluster: Cluster):
     """The journal takes them with few operations, and the segments of so many partitions need many."""
     with on_volumes(cluster.nodes, MB_PER_S):
-        cluster.start(LARGE_BUDGET | {"chronik.journal.bytes": str(512 << 20)})
+        cluster.start(LARGE_BUDGET)
         cluster.create_topic("t", 600)
         cluster.create_topic("other")
         config = ["batch.num.messages=1", "sticky.partitioning.linger.ms=0"]
         with (
-            offering(cluster.bootstrap, Load("t", 6_000, 20_000, 1.5, config=config)) as running,
+            offering(cluster.bootstrap, Load("t", 6_000, 20_000, 1, config=config)) as running,
             offering(cluster.bootstrap, Load("other", 256, 100, 25)) as other,
         ):
             peak = peak_while(lambda: running.processes[0].poll() is None, cluster, "chronik_memory_used_bytes")
             running.outcome().assert_stored_once(cluster.bootstrap)
-            print(f"{peak / 1e6:.0f} MB, others' p99 {other.outcome().p99_s * 1e3:.0f} ms")
+            p99_s = other.outcome().p99_s
+        print(f"{peak / 1e6:.0f} MB, others' p99 {p99_s * 1e3:.0f} ms")
+        assert not [line for node in cluster.nodes for line in node.stderr().splitlines() if "is fenced" in line]
         assert peak < 60e6
+        assert p99_s < 2

@@ -104,7 +104,8 @@ impl Commits {
     /// ring wait for a trim, so that the rest is left to the metadata (rule J29).
     pub fn take_bulk_bytes(&mut self) -> Option<u64> {
         let (used, files) = self.ring.usage();
-        let bytes = match 4 * used > 3 * files {
+        // A trim begins only with the second file.
+        let bytes = match used > 2 && 4 * used >= 3 * files {
             true => 0,
             false => self.underway.bulk_bytes(),
         };
@@ -230,7 +231,7 @@ mod tests {
             let _written = commits.written(Mono(0), number);
             assert_eq!(commits.take_durable().map(Iterator::count), Some(1));
         }
-        assert_eq!((commits.ring().usage(), commits.bulk_bytes), ((13, 16), 0));
+        assert_eq!((commits.ring().usage(), commits.bulk_bytes), ((12, 16), 0));
         let start = commits.wanted_trim().unwrap();
         commits.trim(start);
         assert_eq!(commits.take_bulk_bytes(), Some(MAX_BULK_BYTES));
