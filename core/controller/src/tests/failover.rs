@@ -77,11 +77,19 @@ impl Bench {
         self.node.step(input);
         self.node.flush();
         assert_eq!(through_snapshot(&self.node.published), *self.node.published);
-        let first = self.node.published.partitions().next();
-        let asked = first.filter(|it| self.is_prompt && it.1.successor.is_some());
-        if let Some(leader) = asked.and_then(|it| it.1.leader) {
-            self.reports(leader.0, PartitionNews::HandedOver);
+        let is_asked = |it: &(_, &PartitionImage)| self.is_prompt && it.1.successor.is_some();
+        let Some((partition, state)) = self.node.published.partitions().find(is_asked) else {
+            return;
+        };
+        let mut input = self.heartbeat(state.leader.unwrap().0, BrokerWish::Stay, None);
+        if let ControllerInput::Heartbeat(heartbeat) = &mut input {
+            heartbeat.reports.push(PartitionReport {
+                partition,
+                partition_epoch: state.partition_epoch,
+                news: PartitionNews::HandedOver,
+            });
         }
+        self.tell(input);
     }
 
     fn epoch(&self, id: i32) -> BrokerEpoch {

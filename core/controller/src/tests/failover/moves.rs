@@ -27,7 +27,8 @@ impl Bench {
             .live_brokers()
             .map(|it| it.node_id.0)
             .collect();
-        self.passes(100, &live);
+        // A leader may have to hand over, before all apply its successor's election.
+        self.passes(200, &live);
         let answered = self.node.replies.iter().find(|it| it.0 == ticket);
         let reply = answered.unwrap().1.clone();
         assert_eq!(
