@@ -100,6 +100,8 @@ pub struct StoreLimits {
     pub journaled_batch_bytes: usize,
     /// A log with this many bytes on their way to the journal goes past it. See [`LogStore::set_bulk_bytes`].
     pub bulk_bytes: u64,
+    /// A log with so many closed segments that are not synced goes past it too, so that its producers wait for them.
+    pub unsynced_segments: usize,
     /// Batches that are larger leave as they lie in their file, where that can be: in memory they would be held until the
     /// slowest reader has them.
     pub lent_batch_bytes: usize,
@@ -115,6 +117,7 @@ impl Default for StoreLimits {
             frame_bytes: CHUNK_BYTES,
             journaled_batch_bytes: 16 << 20,
             bulk_bytes: MAX_BULK_BYTES,
+            unsynced_segments: 4,
             lent_batch_bytes: 4 << 20,
             index_bytes: usize::MAX,
         }
@@ -710,7 +713,7 @@ impl LogStore {
 fn goes_past_journal(log: &mut PartitionLog, limits: &StoreLimits, batch: &[u8]) -> bool {
     log.mode == Mode::Unjournaled
         || log.appends_in_bulk(
-            limits.bulk_bytes,
+            (limits.bulk_bytes, limits.unsynced_segments),
             batch.len(),
             batch.len() > limits.journaled_batch_bytes,
         )

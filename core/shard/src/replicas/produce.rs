@@ -84,7 +84,7 @@ impl Replicas {
         if self.led(slot).in_flight.is_empty() {
             return;
         }
-        let own_end = self.held_log(slot).finished_end();
+        let own_end = self.store.finished_end(slot);
         let end = self.led(slot).replica.end_on_all_in_sync(own_end);
         let is_copied = |(until, _): &mut (Offset, InFlight)| *until <= end;
         while let Some((_, bytes)) = self.led_mut(slot).in_flight.pop_front_if(is_copied) {

@@ -16,9 +16,6 @@ use chronik_model::{LogId, Offset, mutant};
 
 use super::{Mode, PartitionLog};
 
-/// A log that has so many closed segments which are not synced makes its producers wait for them.
-const UNSYNCED_SEGMENTS: usize = 4;
-
 /// Of a log whose appends go past the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Bulk {
@@ -44,7 +41,7 @@ impl PartitionLog {
     /// Never in the metadata log: a vote in the journal says that the entries before it are durable.
     pub(crate) fn appends_in_bulk(
         &mut self,
-        bulk_bytes: u64,
+        (bulk_bytes, unsynced_segments): (u64, usize),
         bytes: usize,
         is_large: bool,
     ) -> bool {
@@ -53,7 +50,7 @@ impl PartitionLog {
         }
         let is_busy = || {
             let has_much = self.uncommitted_bytes().max(bytes as u64) >= bulk_bytes;
-            (has_much || self.has_unsynced_segments()) && self.is_steady()
+            (has_much || self.has_unsynced(unsynced_segments)) && self.is_steady()
         };
         if self.bulk.is_none() && (is_large || is_busy()) {
             self.bulk = Some(Bulk::default());
@@ -63,9 +60,8 @@ impl PartitionLog {
 
     /// End of the batches for which nobody has to wait any more. That is the stable end, unless segments pile up in a log
     /// that acknowledges before it syncs.
-    #[must_use]
-    pub fn finished_end(&self) -> Offset {
-        match self.mode == Mode::Unjournaled && self.has_unsynced_segments() {
+    pub(crate) fn finished_end(&self, unsynced_segments: usize) -> Offset {
+        match self.mode == Mode::Unjournaled && self.has_unsynced(unsynced_segments) {
             true => self.synced_end(),
             false => self.stable_end(),
         }
@@ -73,8 +69,8 @@ impl PartitionLog {
 
     /// Segments are synced in order, so it is enough to look at one.
     #[inline]
-    fn has_unsynced_segments(&self) -> bool {
-        let oldest = self.segments.iter().nth_back(UNSYNCED_SEGMENTS);
+    fn has_unsynced(&self, closed_segments: usize) -> bool {
+        let oldest = self.segments.iter().nth_back(closed_segments);
         oldest.is_some_and(|it| it.synced_bytes < it.bytes) && !mutant!(SegmentsPileUp)
     }
 

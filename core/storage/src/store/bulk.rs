@@ -17,11 +17,17 @@ impl LogStore {
 
     /// Batches of so many bytes are about to be appended together. If that is much, the first ones skip the journal too.
     pub fn expect_appends(&mut self, slot: LogSlot, bytes: usize) {
-        let bulk_bytes = self.limits.bulk_bytes;
+        let limits = (self.limits.bulk_bytes, self.limits.unsynced_segments);
         let log = self.held_mut(slot);
         if log.mode == Mode::Journaled {
-            log.appends_in_bulk(bulk_bytes, bytes, false);
+            log.appends_in_bulk(limits, bytes, false);
         }
+    }
+
+    /// The end of a log's batches for which no producer has to wait any more.
+    #[must_use]
+    pub fn finished_end(&self, slot: LogSlot) -> Offset {
+        self.held(slot).finished_end(self.limits.unsynced_segments)
     }
 
     /// The newest write or sync of a segment that an acknowledgement waits for.

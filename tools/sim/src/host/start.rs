@@ -72,6 +72,7 @@ pub(super) fn prepare(
             bulk_bytes: setup.bulk_bytes,
             lent_batch_bytes: setup.lent_batch_bytes,
             index_bytes: 2_000,
+            ..StoreLimits::default()
         },
         max_request_bytes: usize::MAX,
         snapshots: setup.snapshots,

@@ -5,8 +5,9 @@ use chronik_sim_disk::Crash;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::log::LogConfig;
 use chronik_storage::request::{DiskDone, DiskOp};
+use chronik_storage::store::StoreLimits;
 
-use super::{BULK_BYTES, DURABLE, JOURNALED_BATCH_BYTES, LAZY, Story, start};
+use super::{BULK_BYTES, DURABLE, JOURNALED_BATCH_BYTES, LAZY, Shell, Story, new_directory, start};
 
 /// A log with one batch on its way to the journal, and a threshold so low that the next ones go past it.
 fn in_bulk() -> (Story, u64) {
@@ -240,4 +241,18 @@ fn j6_the_id_of_a_log_that_only_left_files_is_not_used_again() {
     story.crash(Crash::Kill);
     assert_eq!(story.shell.slot_of(id), None);
     assert!(story.log(DURABLE) > id);
+}
+
+#[test]
+fn j29_a_log_whose_segments_pile_up_waits_for_them() {
+    let mut story = Story::new();
+    let started = Shell::start(new_directory(), StoreLimits::default());
+    (story.shell, _) = started.map_err(|failed| failed.1).unwrap();
+    let id = story.log(DURABLE);
+    let is_committed = [(); 7].map(|()| {
+        story.append(id, 7 << 10);
+        story.commit();
+        story.of(id).stable_end() == story.of(id).log_end
+    });
+    assert_eq!(is_committed, [true, true, true, true, true, false, false]);
 }

@@ -110,6 +110,8 @@ fn start(disk: SimDisk) -> Result<Shell, ReplayError> {
         tail_bytes: 48 << 10,
         write_back_bytes: 8 << 10,
         bulk_bytes: BULK_BYTES,
+        // Stories fill the journal with batches before they let the disk work.
+        unsynced_segments: usize::MAX,
         journaled_batch_bytes: JOURNALED_BATCH_BYTES,
         lent_batch_bytes: LENT_BATCH_BYTES,
         index_bytes: INDEX_BYTES,
