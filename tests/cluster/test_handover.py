@@ -13,7 +13,7 @@ from support.clusters import Cluster, partitions_of
 from support.injecting import SYNCS, WRITES, SlowCalls
 from support.nodes import Node
 from support.requests import ask
-from support.routes import call, move_lead
+from support.routes import CALM, call, move_lead
 from support.writer import Writer
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
@@ -75,7 +75,7 @@ def test_each_record_is_there_once(cluster: Cluster, change: Callable[[Cluster],
 
 
 def test_a_leader_that_stands_still_is_not_waited_for_long(cluster: Cluster):
-    cluster.start({"auto.leader.rebalance.enable": "false"})
+    cluster.start(CALM | {"auto.leader.rebalance.enable": "false"})
     controller = cluster.controller()
     leader, successor = cluster.others(controller)
     cluster.create(NewTopic("t", 1, replica_assignment=[[leader.node_id, successor.node_id, controller.node_id]]))
@@ -84,7 +84,7 @@ def test_a_leader_that_stands_still_is_not_waited_for_long(cluster: Cluster):
     try:
         began = time.monotonic()
         move_lead(controller, "t", [successor.node_id, leader.node_id, controller.node_id])
-        assert time.monotonic() - began < 8
+        assert time.monotonic() - began < 10
         assert partitions_of(controller, "t")[0].leader == successor.node_id
     finally:
         leader.process.send_signal(signal.SIGCONT)

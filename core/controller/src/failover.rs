@@ -292,8 +292,7 @@ impl Failover {
                 });
             }
         }
-        let hangs = |node_id| self.triage.hangs(now, node_id);
-        for partition in self.handovers.overdue(now, draft.image(), hangs) {
+        for partition in self.handovers.overdue(now, draft.image(), &self.triage) {
             draft.end_handover(partition);
         }
         self.fill_vacancies(now, &mut draft);

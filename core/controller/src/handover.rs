@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use chronik_model::{IntoBTree, Level, Mono, NodeId, TopicPartition, mutant};
 
-use crate::aside::Sickness;
+use crate::aside::{Sickness, Triage};
 use crate::cause::Cause;
 use crate::image::{MetadataImage, PartitionImage, TopicImage};
 
@@ -17,6 +17,8 @@ use crate::image::{MetadataImage, PartitionImage, TopicImage};
 const CHECK: Duration = Duration::from_millis(100);
 /// A leader that is set aside gets this long. Its disk may need minutes for what it has taken.
 const LONGEST_FOR_ASIDE: Duration = Duration::from_secs(5);
+/// A leader from which no heartbeat has come gets this long. Its session may last much longer.
+const LONGEST_UNHEARD: Duration = Duration::from_secs(4);
 
 /// The replica that leads next, once it has all records of the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -109,7 +111,7 @@ impl Handovers {
         &mut self,
         now: Mono,
         image: &MetadataImage,
-        hangs: impl Fn(NodeId) -> bool,
+        triage: &Triage,
     ) -> Vec<TopicPartition> {
         if self.due.is_none_or(|due| now < due) {
             return Vec::new();
@@ -123,7 +125,8 @@ impl Handovers {
         self.since = all.into_btree();
         self.due = (!self.since.is_empty()).then(|| now + CHECK);
         let is_overdue = |(leader, since): (NodeId, Mono)| {
-            (hangs(leader) && !mutant!(HangingLeaderAwaited))
+            (triage.hangs(now, leader) && !mutant!(HangingLeaderAwaited))
+                || (!triage.has_heard(leader, since) && since + LONGEST_UNHEARD <= now)
                 || (image.aside(leader).is_some() && since + LONGEST_FOR_ASIDE <= now)
         };
         let overdue = self.since.iter().filter(|(_, it)| is_overdue(**it));

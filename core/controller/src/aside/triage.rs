@@ -47,6 +47,11 @@ impl Triage {
         self.has_news = true;
     }
 
+    /// Whether a heartbeat of the broker has come after this time.
+    pub(crate) fn has_heard(&self, node_id: NodeId, since: Mono) -> bool {
+        self.readings.get(&node_id).is_some_and(|it| it.0 > since)
+    }
+
     /// Whether the broker has just said that its disk has work, and has done nothing for a second.
     pub(crate) fn hangs(&self, now: Mono, node_id: NodeId) -> bool {
         self.readings.get(&node_id).is_some_and(|(at, it)| {

@@ -49,7 +49,7 @@ excuses! {
     StrayRetry "stray-retry":
         "A batch that is sent by name while its topic is removed may reach the next topic of that name.",
     LeaderAlone "leader-alone":
-        "A record with `acks=1` may vanish with a leader that fails, until a leader has shown a high watermark behind it. A planned change counts as a failure only if the leader may hang or is cut off, if a stop or a demotion has waited for 3 s, or below feature version 4 unless it is a stop.",
+        "A record with `acks=1` may vanish with a leader that fails, until a leader has shown a high watermark behind it. A planned change counts as a failure only if the leader may hang or is cut off, if it has been waited for 3 s, or below feature version 4 unless it is a stop.",
     NewLeader "new-leader":
         "Fetch may show a lower high watermark until a new leader has heard of all followers. ListOffsets may not.",
     RefusedAnew "refused-anew":

@@ -70,10 +70,9 @@ impl Handovers {
         let is_timely = |since: &Mono| at < since.plus_ms(PATIENCE_MS);
         let is_awaited = match new.aside(former).map(|it| it.sickness) {
             Some(Sickness::Silent | Sickness::Unreachable) => false,
-            Some(Sickness::SlowDisk | Sickness::SlowAnswers | Sickness::FullDisk) => {
+            Some(Sickness::SlowDisk | Sickness::SlowAnswers | Sickness::FullDisk) | None => {
                 is_timely(&named)
             }
-            None => true,
         };
         let is_planned = if state.cause == Cause::Shutdown {
             self.stops.get(&broker).is_some_and(is_timely)
