@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_model::batch::{batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{LeaderEpoch, Offset, TopicId};
+use chronik_storage::log::FileKey;
 
 /// One partition of one life of a topic.
 pub(crate) type Place = (TopicId, i32);
@@ -24,6 +25,8 @@ pub(crate) struct Seen {
 pub(crate) struct Ledger {
     durable: BTreeSet<String>,
     written: BTreeSet<String>,
+    /// Those of them that each segment has got since its last sync.
+    unsynced: BTreeMap<FileKey, Vec<String>>,
     /// Topics whose acknowledgements wait for the write only.
     pub(crate) lazy: BTreeSet<TopicId>,
     /// Acknowledged records by offset.
@@ -41,9 +44,19 @@ impl Ledger {
     }
 
     /// These batches are in a segment, synced or not.
-    pub(crate) fn written(&mut self, bytes: &[u8]) {
-        self.written
-            .extend(read(bytes).into_iter().map(|seen| seen.value));
+    pub(crate) fn written(&mut self, file: &FileKey, bytes: &[u8]) {
+        let values = Vec::from_iter(read(bytes).into_iter().map(|seen| seen.value));
+        self.written.extend(values.iter().cloned());
+        self.unsynced
+            .entry(file.clone())
+            .or_default()
+            .extend(values);
+    }
+
+    /// A segment is durable. Batches that bypass the journal are safe only by that.
+    pub(crate) fn synced(&mut self, file: &FileKey) {
+        self.durable
+            .extend(self.unsynced.remove(file).unwrap_or_default());
     }
 
     /// A client was told that its records stand at `base`.

@@ -19,7 +19,7 @@ use chronik_storage::store::StoreLimits;
 
 use crate::actor::BrokerId;
 use crate::host::node::{From, Moment, Node};
-use crate::host::{Host, HostEvent, start};
+use crate::host::{Host, HostEvent, pool, start};
 use crate::network::NetworkEvent;
 use crate::random::Seed;
 use crate::run::{Hardware, Pace, Setup};
@@ -387,7 +387,7 @@ impl Sim {
     }
 
     fn happen(&mut self, event: Event) {
-        let mut writing = None;
+        let mut underway = Vec::new();
         match event {
             _ if self.is_held(event) => return self.held.push(event),
             // Only the test starts a process.
@@ -398,17 +398,17 @@ impl Sim {
                 self.world.stage.schedule.push(at, event);
                 return;
             }
-            Event::Host(_, life, what) if life == self.host().life => writing = self.observe(what),
+            Event::Host(_, life, what) if life == self.host().life => underway = self.observe(what),
             _ => {}
         }
         self.steps += 1;
         self.world.happen(event);
-        self.read_notes(writing);
+        self.read_notes(&underway);
     }
 
-    /// Tells the ledger of a durable commit that a shard is about to hear of. Returns the bytes of a segment write that may
-    /// be carried out now.
-    fn observe(&mut self, event: HostEvent) -> Option<Vec<u8>> {
+    /// Tells the ledger of a durable commit that a shard is about to hear of. Returns the operations on segments of which
+    /// one is carried out now.
+    fn observe(&mut self, event: HostEvent) -> Vec<DiskOp> {
         let node = self.world.hosts[0].node().unwrap();
         if let HostEvent::Shard(line) = event
             && let Some(ShardInput::Committed(frame)) = node.to_shard.first(line)
@@ -419,20 +419,24 @@ impl Sim {
             }
         }
         let HostEvent::Disk(shard, log) = event else {
-            return None;
+            return Vec::new();
         };
-        let mut underway = node.pool.queues.get(&(shard, log))?.underway();
-        underway.find_map(|request| match &request.op {
-            DiskOp::Write { buffers, .. } if log != LogId::METADATA => Some(buffers.concat()),
-            _ => None,
-        })
+        let queue = node.pool.queues.get(&(shard, log));
+        let underway = queue.into_iter().flat_map(|it| it.underway());
+        let ops = underway.map(|request| request.op.clone());
+        ops.filter(|_| log != LogId::METADATA).collect()
     }
 
-    fn read_notes(&mut self, writing: Option<Vec<u8>>) {
+    fn read_notes(&mut self, underway: &[DiskOp]) {
         assert_eq!(self.world.violation(), None);
         for note in self.world.stage.trace.take_notes() {
-            match (note, &writing) {
-                (Note::Disk(_, "write", _, true), Some(bytes)) => self.ledger.written(bytes),
+            let is_done = |name| matches!(&note, Note::Disk(_, done, _, true) if *done == name);
+            let done = underway.iter().find(|op| is_done(pool::name(op)));
+            match (note, done) {
+                (_, Some(DiskOp::Write { file, buffers, .. })) => {
+                    self.ledger.written(file, &buffers.concat())
+                }
+                (_, Some(DiskOp::Sync { file })) => self.ledger.synced(file),
                 (Note::Warns(_, line), _) => self.warnings.push(line.into()),
                 (Note::Closes(_, id, reason), _) => {
                     let mut all = self.connections.iter_mut();
@@ -446,7 +450,7 @@ impl Sim {
     }
 
     fn finish_start(&mut self) {
-        self.read_notes(None);
+        self.read_notes(&[]);
         self.settle();
         assert!(self.host().serves(), "the broker was not registered");
     }
