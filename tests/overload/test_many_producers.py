@@ -67,7 +67,7 @@ def test_small_batches_do_not_outrun_the_writes_of_their_segments(cluster: Clust
         cluster.start(LARGE_BUDGET)
         cluster.create_topic("t", 600)
         cluster.create_topic("other")
-        config = ["batch.num.messages=1", "sticky.partitioning.linger.ms=0"]
+        config = ["batch.num.messages=1", "sticky.partitioning.linger.ms=0", "max.in.flight=1000"]
         with (
             offering(cluster.bootstrap, Load("t", 6_000, 20_000, 1, config=config)) as running,
             offering(cluster.bootstrap, Load("other", 256, 100, 25)) as other,
