@@ -100,6 +100,9 @@ pub struct StoreLimits {
     pub journaled_batch_bytes: usize,
     /// A log with this many bytes on their way to the journal goes past it. See [`LogStore::set_bulk_bytes`].
     pub bulk_bytes: u64,
+    /// If its batches are smaller than that, it takes at least this many. They gather whenever commits are late, and a
+    /// light producer would then wait behind the syncs of those who make them late.
+    pub small_bulk_bytes: u64,
     /// A log with so many closed segments that are not synced goes past it too, so that its producers wait for them.
     pub unsynced_segments: usize,
     /// Batches that are larger leave as they lie in their file, where that can be: in memory they would be held until the
@@ -117,6 +120,7 @@ impl Default for StoreLimits {
             frame_bytes: CHUNK_BYTES,
             journaled_batch_bytes: 16 << 20,
             bulk_bytes: MAX_BULK_BYTES,
+            small_bulk_bytes: 64 << 10,
             unsynced_segments: 4,
             lent_batch_bytes: 4 << 20,
             index_bytes: usize::MAX,
@@ -125,6 +129,11 @@ impl Default for StoreLimits {
 }
 
 impl StoreLimits {
+    /// From how many bytes of small batches on a log goes past the journal.
+    pub(crate) fn many_small_bytes(&self) -> u64 {
+        self.bulk_bytes.max(self.small_bulk_bytes)
+    }
+
     /// Most bytes of an operation that carries the state of a log.
     fn operation_bytes(&self) -> usize {
         let in_frame = self.frame_bytes.saturating_sub(3 * FRAME_ALIGNMENT);
@@ -711,10 +720,5 @@ impl LogStore {
 /// Whether the next batch of a log is written to its segment only.
 #[inline]
 fn goes_past_journal(log: &mut PartitionLog, limits: &StoreLimits, batch: &[u8]) -> bool {
-    log.mode == Mode::Unjournaled
-        || log.appends_in_bulk(
-            (limits.bulk_bytes, limits.unsynced_segments),
-            batch.len(),
-            batch.len() > limits.journaled_batch_bytes,
-        )
+    log.mode == Mode::Unjournaled || log.appends_in_bulk(limits, batch.len(), batch.len())
 }

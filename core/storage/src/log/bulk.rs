@@ -15,12 +15,15 @@
 use chronik_model::{LogId, Offset, mutant};
 
 use super::{Mode, PartitionLog};
+use crate::store::StoreLimits;
 
 /// Of a log whose appends go past the journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Bulk {
     /// Bytes that were appended since the newest recovery point was made.
     pub appended_bytes: u64,
+    /// One batch has reached the threshold by itself since the last commit.
+    pub has_large_batch: bool,
     /// The recovery point that is on its way to the journal.
     pub point: Option<BulkPoint>,
 }
@@ -35,25 +38,30 @@ pub struct BulkPoint {
 }
 
 impl PartitionLog {
-    /// Whether the next append, of `bytes`, goes past the journal: if it has `bulk_bytes`, from when so many are on their
-    /// way to the journal, when it `is_large`, and when segments pile up.
+    /// Whether the next append goes past the journal: if its largest batch is large, from when much is on its way to the
+    /// journal with its `bytes`, and when segments pile up.
     ///
     /// Never in the metadata log: a vote in the journal says that the entries before it are durable.
     pub(crate) fn appends_in_bulk(
         &mut self,
-        (bulk_bytes, unsynced_segments): (u64, usize),
+        limits: &StoreLimits,
         bytes: usize,
-        is_large: bool,
+        batch_bytes: usize,
     ) -> bool {
         if self.log_id == LogId::METADATA {
             return false;
         }
+        let is_large = batch_bytes as u64 >= limits.bulk_bytes;
         let is_busy = || {
-            let has_much = self.uncommitted_bytes().max(bytes as u64) >= bulk_bytes;
-            (has_much || self.has_unsynced(unsynced_segments)) && self.is_steady()
+            let has_much = self.uncommitted_bytes().max(bytes as u64) >= limits.many_small_bytes();
+            (is_large || has_much || self.has_unsynced(limits.unsynced_segments))
+                && self.is_steady()
         };
-        if self.bulk.is_none() && (is_large || is_busy()) {
+        if self.bulk.is_none() && (batch_bytes > limits.journaled_batch_bytes || is_busy()) {
             self.bulk = Some(Bulk::default());
+        }
+        if let Some(bulk) = &mut self.bulk {
+            bulk.has_large_batch |= is_large;
         }
         self.bulk.is_some()
     }

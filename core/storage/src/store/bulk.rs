@@ -17,10 +17,10 @@ impl LogStore {
 
     /// Batches of so many bytes are about to be appended together. If that is much, the first ones skip the journal too.
     pub fn expect_appends(&mut self, slot: LogSlot, bytes: usize) {
-        let limits = (self.limits.bulk_bytes, self.limits.unsynced_segments);
+        let limits = self.limits;
         let log = self.held_mut(slot);
         if log.mode == Mode::Journaled {
-            log.appends_in_bulk(limits, bytes, false);
+            log.appends_in_bulk(&limits, bytes, 0);
         }
     }
 
@@ -108,20 +108,25 @@ impl LogStore {
     /// A recovery point that commits in bulk is durable. After a small one the log journals again.
     pub(super) fn bulk_committed(&mut self, slot: LogSlot) {
         let committed = self.held_mut(slot).bulk_committed();
-        if committed.is_some_and(|bytes| bytes < self.limits.bulk_bytes) {
-            self.leave_bulk(slot);
+        let bulk = self.held_mut(slot).bulk.as_mut();
+        let much = match bulk.is_some_and(|it| std::mem::take(&mut it.has_large_batch)) {
+            true => self.limits.bulk_bytes,
+            false => self.limits.many_small_bytes(),
+        };
+        if committed.is_some_and(|bytes| bytes < much) {
+            self.leave_bulk(slot, much);
         }
         self.held(slot).invariants();
         self.advanced.push(slot);
         self.push_bulk(slot);
     }
 
-    /// Ends the bulk, unless much has come during the last commit. A little goes to the journal after all: a steady producer
+    /// Ends the bulk, unless `much` has come during the last commit. A little goes to the journal after all: a steady producer
     /// always has sent something, and would pay for a sync with each record from then on.
-    fn leave_bulk(&mut self, slot: LogSlot) {
+    fn leave_bulk(&mut self, slot: LogSlot, much: u64) {
         let (log, limits) = (self.held(slot), self.limits);
         if log.committed_end() < log.log_end {
-            let most = limits.bulk_bytes.min(limits.journaled_batch_bytes as u64);
+            let most = much.min(limits.journaled_batch_bytes as u64);
             let is_at_rest = log.is_steady() && !self.outbox.is_writing(log.log_id);
             if !is_at_rest || !log.has_small_rest(most) || mutant!(BulkNeverEnds) {
                 return;

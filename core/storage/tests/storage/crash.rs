@@ -18,6 +18,7 @@ pub(crate) const LIMITS: StoreLimits = StoreLimits {
     frame_bytes: CHUNK_BYTES,
     journaled_batch_bytes: 3 << 10,
     bulk_bytes: 1 << 10,
+    small_bulk_bytes: 0,
     unsynced_segments: usize::MAX,
     lent_batch_bytes: 1 << 20,
     index_bytes: 200,

@@ -70,6 +70,7 @@ pub(super) fn prepare(
             frame_bytes: half_a_file,
             journaled_batch_bytes: setup.journaled_batch_bytes,
             bulk_bytes: setup.bulk_bytes,
+            small_bulk_bytes: 0,
             lent_batch_bytes: setup.lent_batch_bytes,
             index_bytes: 2_000,
             ..StoreLimits::default()

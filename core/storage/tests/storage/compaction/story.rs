@@ -22,6 +22,7 @@ const LIMITS: StoreLimits = StoreLimits {
     frame_bytes: CHUNK_BYTES,
     journaled_batch_bytes: CHUNK_BYTES,
     bulk_bytes: 1 << 10,
+    small_bulk_bytes: 0,
     unsynced_segments: usize::MAX,
     lent_batch_bytes: 1 << 20,
     index_bytes: 200,

@@ -243,11 +243,36 @@ fn j6_the_id_of_a_log_that_only_left_files_is_not_used_again() {
     assert!(story.log(DURABLE) > id);
 }
 
-#[test]
-fn j29_a_log_whose_segments_pile_up_waits_for_them() {
+fn with_limits_of_a_server() -> Story {
     let mut story = Story::new();
     let started = Shell::start(new_directory(), StoreLimits::default());
     (story.shell, _) = started.map_err(|failed| failed.1).unwrap();
+    story
+}
+
+#[test]
+fn j29_a_low_threshold_is_for_large_batches() {
+    let mut story = with_limits_of_a_server();
+    let id = story.log(DURABLE);
+    story.shell.store.set_bulk_bytes(2_000);
+    for _ in 0..10 {
+        story.append(id, 500);
+    }
+    assert_eq!(story.of(id).bulk, None);
+    story.append(id, 2_000);
+    story.drain();
+    assert!(story.of(id).bulk.is_some());
+    for _ in 0..10 {
+        story.append(id, 500);
+    }
+    story.drain();
+    assert_eq!(story.of(id).bulk, None);
+    story.crash(Crash::Power);
+}
+
+#[test]
+fn j29_a_log_whose_segments_pile_up_waits_for_them() {
+    let mut story = with_limits_of_a_server();
     let id = story.log(DURABLE);
     let is_committed = [(); 7].map(|()| {
         story.append(id, 7 << 10);

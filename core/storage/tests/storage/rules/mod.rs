@@ -110,6 +110,7 @@ fn start(disk: SimDisk) -> Result<Shell, ReplayError> {
         tail_bytes: 48 << 10,
         write_back_bytes: 8 << 10,
         bulk_bytes: BULK_BYTES,
+        small_bulk_bytes: 0,
         // Stories fill the journal with batches before they let the disk work.
         unsynced_segments: usize::MAX,
         journaled_batch_bytes: JOURNALED_BATCH_BYTES,
