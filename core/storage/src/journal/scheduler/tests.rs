@@ -77,6 +77,11 @@ fn j25_a_loop_leaves_a_full_ring_to_the_thread_which_sleeps_until_it_has_news() 
     assert_eq!(news.end, Some(End::Offline));
 }
 
+chronik_model::killed_by!(
+    LentJournalWaitsForTrim,
+    j25_a_loop_leaves_a_full_ring_to_the_thread_which_sleeps_until_it_has_news
+);
+
 #[test]
 fn news_wait_for_the_end_of_a_loops_commit() {
     let steps = [
