@@ -61,8 +61,6 @@ def test_a_week_of_flink_runs_restarts_and_moves_within_the_limit_of_the_chart(n
 
     # The estimate leaves out the gaps between allocations, and forgotten producers leave many.
     check("after the week", has_gaps=True)
-    if IDS == WEEK_IDS:
-        broker.wait_for_line("forgets producers that have been idle for")
     assert 'ids like "orders-sink-*"' in output_of(broker.bootstrap, "doctor")
     assert json_of(broker.bootstrap, "transaction", "find-hanging") == []
     assert memory_mib(broker.pid) < allowed_mib

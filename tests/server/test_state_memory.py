@@ -223,22 +223,52 @@ def test_at_their_limit_new_producers_are_refused_and_no_live_one_is_forgotten(s
         assert [answer_to(number) for number in range(live)] == [(0, number) for number in range(live)]
 
 
-def test_idle_producers_make_room_for_a_larger_kind(new_broker, clients_of):
-    """The ids alone stay below three quarters of the limit, and with the producers they would exceed that."""
-    broker = new_broker(properties=SETTINGS | {LIMIT: str(16 * MIB)})
-    producers, names = 150_000, flink_ids.names(70_000)
+def test_a_retry_is_stored_once_after_any_number_of_other_producers(start_broker, clients_of):
+    broker = start_broker(SETTINGS)
+    clients, batch = clients_of(broker), raw.record_batch(b"", (0, 0, 0))
+    for some in in_rounds(100_500, 500):
+        clients.ask([("orders", 0, produce(number, 1)) for number in some], raw.produce_error)
+    (again,) = clients.ask([("orders", 0, raw.produce_request("orders", 0, batch))], raw.produce_error)
+    assert raw.produce_result(again) == (0, 0)
+
+
+def test_a_late_retry_is_stored_once_while_memory_is_short(new_broker):
+    broker, wide, numbers = new_broker(properties=SETTINGS | {LIMIT: str(8 * MIB)}), 600, itertools.count()
     make_skippable(broker)
     broker.start()
-    add_producers(broker, clients_of(broker), producers)
+    create_topic(broker.bootstrap, "orders", wide)
+
+    def results(number: int) -> set[tuple[int, int]]:
+        with wire.Connection(broker.port, PATIENCE_S) as connection:
+            return set(raw.produced(connection.exchange(produce(number, wide))).values())
+
+    while {code for code, _ in results(next(numbers))} != {NOT_ENOUGH_REPLICAS}:
+        pass
+    # The node counts, and forgets, within 2 s of a request.
+    for _ in range(4):
+        skip_time(broker, 3_600)
+        results(next(numbers))
+        time.sleep(2)
+    assert results(0) == {(0, 0)}
+
+
+def test_producers_of_ended_transactions_make_room_for_a_larger_kind(new_broker):
+    """The ids alone stay below three quarters of the limit, and with the producers they would exceed that."""
+    broker = new_broker(properties=SETTINGS | {LIMIT: str(16 * MIB)})
+    writers, partitions, names = 8_000, 10, flink_ids.names(65_000)
+    producers = writers * partitions
+    make_skippable(broker)
+    broker.start()
+    create_topic(broker.bootstrap, "orders", partitions)
+    flink_ids.create(broker.bootstrap, names[:writers], "orders", range(partitions))
     watch("the producers", lambda: state_of(broker, "producers"), lambda it: it == producers)
     producers_bytes = state_of(broker, "producers", "bytes")
     for some in in_rounds(len(names), 5_000):
         skip_time(broker, 1_800)
         flink_ids.create(broker.bootstrap, names[some.start : some.stop])
-        watch("the ids", lambda: state_of(broker, "transactional_ids"), lambda it, count=some.stop: it == count)
+        watch("the ids", lambda: state_of(broker, "transactional_ids"), lambda it, count=some.stop: it >= count)
     assert state_of(broker, "transactional_ids", "bytes") + producers_bytes > 12 * MIB
     assert state_of(broker, "producers") < producers
-    broker.wait_for_line("forgets producers that have been idle for", LIMIT)
     assert not findings(broker, "problem")
 
 

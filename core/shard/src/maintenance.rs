@@ -8,6 +8,7 @@ use chronik_messages::{PartitionAnswer, RetentionPreview};
 use chronik_model::{IntoBTree, Mono, Now, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::compaction::{Committed, CompactionSettings};
+use chronik_storage::log::producers::Expiring;
 use chronik_storage::log::{PartitionLog, Retention};
 
 use super::ShardOutputs;
@@ -263,7 +264,9 @@ impl Maintenance {
                 shortened.extend((log.log_start != before).then_some(log.partition));
             }
             let since_ms = wall_ms.saturating_sub(expiration);
-            replicas.store.expire_producers(slot, wall_ms, since_ms);
+            replicas
+                .store
+                .expire_producers(slot, wall_ms, (Expiring::All, since_ms));
             self.schedule_retention(now, replicas, slot);
         }
         shortened

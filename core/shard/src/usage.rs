@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use chronik_model::usage::{REPLICA_BYTES, StateKind, StateUsage, pattern_of};
 use chronik_model::{Mono, Now, TopicPartition};
+use chronik_storage::log::producers::Expiring;
 
 use crate::Shard;
 
-/// A producer that has written within this time may still repeat a batch: twice librdkafka's `message.timeout.ms`.
+/// A producer stays for this time after its transaction, as requests of that may still be on their way: twice librdkafka's `message.timeout.ms`.
 pub const PRODUCER_RETRY_TIME: Duration = Duration::from_secs(600);
 /// A step ends when it has looked at replicas with so much memory.
 const STEP_BYTES: usize = 512 << 10;
@@ -68,7 +69,7 @@ impl Shard {
         self.replicas.refuses_new_producers = full.contains(&StateKind::Producers);
     }
 
-    /// Has the replica behind `after` forget the producers that have been idle for `age`, but none that may still retry.
+    /// Has the replica behind `after` forget the producers that have been idle for `age` since their transaction ended.
     /// Returns that replica; `None` at the end.
     pub fn forget_idle_producers(
         &mut self,
@@ -83,7 +84,11 @@ impl Shard {
         let (partition, slot) = self.replicas.held_after(after).next()?;
         let wall_ms = self.maintenance.clock.peek(now);
         let age_ms = i64::try_from(age.max(PRODUCER_RETRY_TIME).as_millis()).unwrap_or(i64::MAX);
-        (self.replicas.store).expire_producers(slot, wall_ms, wall_ms.saturating_sub(age_ms));
+        (self.replicas.store).expire_producers(
+            slot,
+            wall_ms,
+            (Expiring::Ended, wall_ms.saturating_sub(age_ms)),
+        );
         Some(partition)
     }
 }

@@ -118,7 +118,7 @@ impl Words {
         let (owners, at_limit, remedy) = match kind {
             StateKind::Producers => (
                 "topic",
-                "new producers are refused with NOT_ENOUGH_REPLICAS until others have been idle for 10 minutes",
+                "new producers are refused with NOT_ENOUGH_REPLICAS until others expire",
                 "Have the program reuse its producers, or lower producer.id.expiration.ms",
             ),
             StateKind::TransactionalIds => (

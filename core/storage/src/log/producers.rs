@@ -32,8 +32,9 @@ use self::producer::{Activity, Producer};
 /// Batches remembered per producer, as many as a client may have in flight. Older ones stay until these are durable and
 /// below the high watermark, so that the state is exact after a crash or a truncation.
 pub const BATCHES_REMEMBERED: usize = 5;
-/// Producers remembered per partition; the longest idle ones give way, unless they have an open transaction.
-pub const MAX_PRODUCERS: usize = 100_000;
+/// Producers whose transaction has ended that a partition remembers, about. The longest idle ones give way. Any other
+/// producer may repeat a batch, so only the node's memory limits those, by refusing new ones.
+const MAX_ENDED: usize = 100_000;
 /// Producers of a partition that are unpacked at most.
 const MAX_ACTIVE: usize = 2_048;
 /// It takes at least so many new producers until all are packed.
@@ -43,6 +44,15 @@ const MIN_ARRIVALS: usize = 16;
 const GRACE_AFTER_START_MS: i64 = 3_600_000;
 /// Sequences wrap. One that seems further behind than this is taken to lie ahead.
 const MAX_DISTANCE: i32 = 1 << 30;
+
+/// Which idle producers are forgotten.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Expiring {
+    /// All of them, after `producer.id.expiration.ms`.
+    All,
+    /// Those whose transaction has ended. Their coordinator refuses a repeated batch, so they may go early.
+    Ended,
+}
 
 /// Producer fields of one batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -199,16 +209,19 @@ impl ProducerTable {
     pub(crate) fn expire(
         &mut self,
         now_ms: i64,
-        before_ms: i64,
+        (which, before_ms): (Expiring, i64),
         is_needed: impl Fn(ProducerId) -> bool,
     ) {
         let grace_ms = now_ms.min(before_ms.saturating_add(GRACE_AFTER_START_MS));
         let restored_ms = *self.restored_ms.get_or_insert(grace_ms);
         self.pack(|producer| producer.activity != Activity::Recent);
-        let may_expire = |block: Bounds| block.active_until_ms <= before_ms;
+        let is_chosen = |has_ended: bool| has_ended || which == Expiring::All;
+        let may_expire =
+            |block: Bounds| block.active_until_ms <= before_ms && is_chosen(block.has_ended);
         self.retain(may_expire, |id, producer| {
             producer.note_check(now_ms, restored_ms);
-            producer.active_until_ms() >= before_ms || is_needed(ProducerId(id))
+            let is_idle = producer.active_until_ms() < before_ms;
+            !is_idle || !is_chosen(producer.has_ended()) || is_needed(ProducerId(id))
         });
     }
 
@@ -308,16 +321,18 @@ impl ProducerTable {
         entries + places * size_of::<(i64, Producer)>() + self.idle.memory_bytes()
     }
 
-    /// Forgets the eighth that is idle for longest, except those with an open transaction. A search for the longest idle one
-    /// alone would cost as much.
+    /// If the producers whose transaction has ended are near their limit, forgets the eighth of them that is idle for longest.
+    /// A search for the longest idle one alone would cost as much.
     fn forget_longest_idle(&mut self) {
         self.pack(|_| true);
-        let ended = self.idle.iter(|_| true).filter(|it| !it.is_in_transaction);
+        let may_have_any = |block: Bounds| block.has_ended;
+        let ended = self.idle.iter(may_have_any).filter(|it| it.has_ended);
         let mut ended = Vec::from_iter(ended.map(|it| (it.last_offset, it.id)));
-        let count = ended.len().div_ceil(8).min(ended.len().saturating_sub(1));
-        if count > 0 {
+        if ended.len() > MAX_ENDED / 8 * 7 {
+            let count = ended.len() / 8;
             let kept = *ended.select_nth_unstable(count).1;
-            (self.idle).remove_where(|it| !it.is_in_transaction && (it.last_offset, it.id) < kept);
+            let is_gone = |it: &Packed<'_>| it.has_ended && (it.last_offset, it.id) < kept;
+            self.idle.remove_where(may_have_any, is_gone);
         }
     }
 
@@ -327,9 +342,9 @@ impl ProducerTable {
         let known = self.idle.remove(id);
         if known.is_none() {
             self.arrivals += 1;
-            // Open transactions may keep the table above its limit. Then it is not searched for each new producer.
-            let excess = self.len().checked_sub(MAX_PRODUCERS);
-            if excess.is_some_and(|excess| excess.is_multiple_of(MAX_PRODUCERS / 8)) {
+            // Other producers may keep the table larger. Then it is not searched for each new one.
+            let excess = self.len().checked_sub(MAX_ENDED);
+            if excess.is_some_and(|excess| excess.is_multiple_of(MAX_ENDED / 8)) {
                 self.forget_longest_idle();
             }
         }

@@ -24,7 +24,7 @@ use self::ledger::{Event, Ledger};
 pub(crate) use self::lists::Repair;
 use self::reread::Reread;
 use super::PartitionLog;
-use super::producers::{Entry, MarkerError, ProducerSummary, SequenceError, Unsequenced};
+use super::producers::{Entry, Expiring, MarkerError, ProducerSummary, SequenceError, Unsequenced};
 
 /// A segment is closed when it has so many abort markers. Its aborted transactions can then leave memory and checkpoints.
 pub const MAX_ABORTS_PER_SEGMENT: usize = 16_384;
@@ -161,10 +161,10 @@ impl PartitionLog {
     }
 
     /// Forgets producers that have been idle since `before_ms`, unless they have an open transaction (rule P4).
-    pub(crate) fn expire_producers(&mut self, now_ms: i64, before_ms: i64) {
+    pub(crate) fn expire_producers(&mut self, now_ms: i64, idle: (Expiring, i64)) {
         let Transactions { ledger, reread, .. } = &self.transactions;
         let is_needed = |id| reread.is_some() || ledger.first_offset_of(id).is_some();
-        self.producers.expire(now_ms, before_ms, is_needed);
+        self.producers.expire(now_ms, idle, is_needed);
         self.producers.settle(self.final_end());
         self.settle_transactions();
     }

@@ -7,7 +7,7 @@ use chronik_model::Offset;
 use super::LogStore;
 use crate::checkpoint::MAX_OFFSET;
 use crate::journal::Operation;
-use crate::log::producers::{MAX_PRODUCERS, ProducerTable};
+use crate::log::producers::ProducerTable;
 use crate::log::{Base, BaseError, EpochHistory, LogSlot, Starts};
 
 impl LogStore {
@@ -83,7 +83,7 @@ impl LogStore {
         let room = self.limits.operation_bytes();
         starts.fit(room / 2);
         let room = room - starts.epochs.pairs().len() * EpochHistory::PAIR_BYTES;
-        let mut producers = producers.below(starts.local, MAX_PRODUCERS);
+        let mut producers = producers.below(starts.local, producers.len());
         while producers.to_base().len() > room {
             producers = producers.below(starts.local, producers.len() * 3 / 4);
         }

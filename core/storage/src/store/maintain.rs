@@ -7,6 +7,7 @@ use super::{LogStore, Pending, Token, TransferError};
 use crate::checkpoint::LogCheckpoint;
 use crate::journal::Operation;
 
+use crate::log::producers::Expiring;
 use crate::log::{Expired, LogSlot, Mode, PartitionLog, SegmentId};
 use crate::request::DiskOp;
 
@@ -292,8 +293,14 @@ impl LogStore {
     }
 
     /// Forgets producers that have been idle since `before_ms`, unless they have an open transaction.
-    pub fn expire_producers(&mut self, slot: LogSlot, now_ms: i64, before_ms: i64) {
-        self.held_mut(slot).expire_producers(now_ms, before_ms);
+    pub fn expire_producers(
+        &mut self,
+        slot: LogSlot,
+        now_ms: i64,
+        (which, before_ms): (Expiring, i64),
+    ) {
+        self.held_mut(slot)
+            .expire_producers(now_ms, (which, before_ms));
         self.push_transactions(slot);
     }
 

@@ -6,7 +6,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use chronik_model::usage::{STATE_LIMIT_KEY, StateKind, StateUsage};
+use chronik_model::usage::{StateKind, StateUsage};
 use chronik_node::{PRODUCER_RETRY_TIME, UsageCursor};
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
@@ -23,7 +23,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// While the state grows by one part in so many of its limit between two counts, the pause is so many times shorter.
 const FAST_GROWTH_SHARE: usize = 256;
 const FAST_PAUSE_DIVISOR: u32 = 10;
-/// Producers that take too much are forgotten after this idle time, then after half of it, and so on, until they fit.
+/// If producers take too much, those whose transaction has ended are forgotten after this idle time, then after half of it,
+/// and so on, until the rest fits.
 const FIRST_IDLE_TIME: Duration = Duration::from_secs(12 * 3_600);
 /// A warning that still holds is repeated after this time.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(600);
@@ -49,13 +50,11 @@ impl StateCounter {
     /// Counts again whenever `activity` says that the server has worked. It looks at the `inodes` whenever it wakes.
     pub(super) fn run(mut self, activity: &Receiver<()>, mut inodes: InodeWatch) {
         let (mut idle_time, mut last_bytes) = (FIRST_IDLE_TIME, 0);
-        let mut forgotten_after = None;
         loop {
             let began = Instant::now();
             let usage = self.count();
             let pause = (began.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE);
             if usage.has_too_many_producers(self.limit_bytes) && self.forget_producers(idle_time) {
-                forgotten_after = Some(idle_time.max(PRODUCER_RETRY_TIME));
                 if idle_time > PRODUCER_RETRY_TIME {
                     idle_time /= 2;
                     continue;
@@ -71,9 +70,6 @@ impl StateCounter {
             *lock(&self.hub.state) = usage;
             inodes.look(&self.hub);
             self.warn(reports);
-            if let Some(idle_time) = forgotten_after.take() {
-                self.warn_of_forgetting(idle_time);
-            }
             if growth > self.limit_bytes / FAST_GROWTH_SHARE {
                 thread::sleep(pause / FAST_PAUSE_DIVISOR);
                 continue;
@@ -109,7 +105,7 @@ impl StateCounter {
         usage
     }
 
-    /// Has all replicas forget the producers that have been idle for this time. Returns false if they may not yet.
+    /// Has all replicas forget the producers whose transaction has ended this long ago. Returns false if they may not yet.
     fn forget_producers(&self, idle_time: Duration) -> bool {
         let (hub, mut since, mut has_run) = (&self.hub, Instant::now(), false);
         for index in 0..hub.shard_count() {
@@ -122,18 +118,6 @@ impl StateCounter {
             }
         }
         has_run
-    }
-
-    fn warn_of_forgetting(&mut self, idle_time: Duration) {
-        let minutes = idle_time.as_secs() / 60;
-        let subject = (format!("producers idle for {minutes}"), false);
-        self.warned.entry(subject).or_insert_with(|| {
-            log!(
-                WARN,
-                "memory for state is short, so this node forgets producers that have been idle for {minutes} minutes, and would store a later retry twice. Give the node more memory, or raise {STATE_LIMIT_KEY}."
-            );
-            Instant::now()
-        });
     }
 
     fn warn(&mut self, reports: Vec<StateReport>) {

@@ -45,6 +45,8 @@ pub(super) struct Bounds {
     pub(super) active_until_ms: i64,
     /// Whether any may have entries that are kept only for a truncation.
     pub(super) has_backlog: bool,
+    /// Whether the transaction of any may have ended.
+    pub(super) has_ended: bool,
 }
 
 impl IdleProducers {
@@ -122,16 +124,17 @@ impl IdleProducers {
         });
     }
 
-    /// Drops producers without unpacking any.
-    pub(super) fn remove_where(&mut self, is_gone: impl Fn(&Packed<'_>) -> bool) {
-        self.rebuild(
-            |_| true,
-            |this, packed, bounds| {
-                if !is_gone(&packed) {
-                    this.push(packed.id, packed.bytes, bounds);
-                }
-            },
-        );
+    /// Drops producers of the chosen blocks without unpacking any.
+    pub(super) fn remove_where(
+        &mut self,
+        is_chosen: impl Fn(Bounds) -> bool,
+        is_gone: impl Fn(&Packed<'_>) -> bool,
+    ) {
+        self.rebuild(is_chosen, |this, packed, bounds| {
+            if !is_gone(&packed) {
+                this.push(packed.id, packed.bytes, bounds);
+            }
+        });
     }
 
     /// Takes the producers out of the chosen blocks. `put_back` pushes those that stay, which also merges small blocks.
@@ -231,6 +234,7 @@ impl Bounds {
             last_offset: offsets().max().expect("each producer has an entry"),
             active_until_ms: producer.active_until_ms(),
             has_backlog: producer.has_backlog(),
+            has_ended: producer.has_ended(),
         }
     }
 
@@ -240,5 +244,6 @@ impl Bounds {
         self.last_offset = self.last_offset.max(other.last_offset);
         self.active_until_ms = self.active_until_ms.min(other.active_until_ms);
         self.has_backlog |= other.has_backlog;
+        self.has_ended |= other.has_ended;
     }
 }

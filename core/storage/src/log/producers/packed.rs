@@ -16,6 +16,8 @@ pub(super) struct Packed<'a> {
     /// Of its newest entry.
     pub(super) last_offset: Offset,
     pub(super) is_in_transaction: bool,
+    /// See [`Producer::has_ended`].
+    pub(super) has_ended: bool,
     /// All its bytes.
     pub(super) bytes: &'a [u8],
     body: &'a [u8],
@@ -30,12 +32,13 @@ impl<'a> Packed<'a> {
         std::iter::from_fn(move || {
             let whole = Some(rest).filter(|it| !it.is_empty())?;
             let (id, last_offset) = (take(&mut rest), Offset(take(&mut rest)));
-            let (length, is_in_transaction) = take_with_flag(&mut rest);
-            let body = rest.split_off(..length)?;
+            let (both, is_in_transaction): (usize, _) = take_with_flag(&mut rest);
+            let body = rest.split_off(..both / 2)?;
             Some(Self {
                 id,
                 last_offset,
                 is_in_transaction,
+                has_ended: both % 2 == 1,
                 bytes: whole.get(..whole.len() - rest.len())?,
                 body,
             })
@@ -127,7 +130,8 @@ pub(super) fn pack(id: i64, producer: &Producer) -> Vec<u8> {
     let length = out.len();
     put(out, id);
     put(out, newest.last_offset().0);
-    put_with_flag(out, narrow(length), newest.is_in_transaction());
+    let both = 2 * length + usize::from(producer.has_ended());
+    put_with_flag(out, narrow(both), newest.is_in_transaction());
     bytes.rotate_left(length);
     bytes
 }

@@ -67,6 +67,11 @@ impl Producer {
         self.newest().is_some_and(|it| it.is_in_transaction())
     }
 
+    /// Whether its newest entry is a marker.
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self.newest(), Some(Entry::Unsequenced(it)) if it.is_marker)
+    }
+
     /// Whether a marker follows this batch.
     #[inline]
     pub(super) fn is_before_marker(&self, batch: &RememberedBatch) -> bool {

@@ -136,24 +136,50 @@ fn a_crash_that_loses_the_newest_batches_still_knows_the_older_ones() {
     assert_eq!(table.check(&batch(1, 2, 2)), Ok(SequenceCheck::New));
 }
 
+/// A marker for each of these producers, at the offset that is its id.
+fn end_transactions_of(table: &mut ProducerTable, ids: impl Iterator<Item = i64>) {
+    for id in ids {
+        let marker = Entry::Unsequenced(Unsequenced {
+            epoch: ProducerEpoch(1),
+            is_marker: true,
+            coordinator_epoch: 0,
+            last_offset: Offset(id),
+            timestamp_ms: 0,
+        });
+        table.remember(ProducerId(id), marker, Offset(0));
+    }
+}
+
 #[test]
-fn a_full_table_lets_go_of_those_idle_for_longest() {
+fn a_full_table_lets_go_only_of_producers_whose_transaction_has_ended() {
     let mut table = ProducerTable::default();
-    let most = i64::try_from(MAX_PRODUCERS).unwrap();
-    let newest = 3 * most;
+    let most = i64::try_from(MAX_ENDED).unwrap();
     let by = |id| Sequenced {
         producer_id: ProducerId(id),
         ..batch(1, 0, 0)
     };
-    for id in 0..=newest {
+    for id in 0..=most {
         table.record(&by(id), (Offset(id), Offset(id)), Offset(0));
     }
-    assert!((MAX_PRODUCERS * 3 / 4..=MAX_PRODUCERS).contains(&table.len()));
-    for known in [newest, newest - most / 2] {
-        let again = table.check(&by(known));
-        assert!(matches!(again, Ok(SequenceCheck::Duplicate(_))), "{known}");
+    end_transactions_of(&mut table, most + 1..=3 * most);
+    assert!((MAX_ENDED * 7 / 4..=MAX_ENDED * 2 + 1).contains(&table.len()));
+    let is_known = |id| table.epoch(ProducerId(id)).is_some();
+    assert_eq!([most + 1, 3 * most - most / 2].map(is_known), [false, true]);
+    for id in 0..=most {
+        let again = table.check(&by(id));
+        assert!(matches!(again, Ok(SequenceCheck::Duplicate(_))), "{id}");
     }
-    assert_eq!(table.check(&by(0)), Ok(SequenceCheck::New));
+}
+
+#[test]
+fn only_producers_whose_transaction_has_ended_expire_early() {
+    let mut table = ProducerTable::default();
+    table.record(&batch(1, 0, 0), (Offset(0), Offset(0)), Offset(0));
+    end_transactions_of(&mut table, 10..20);
+    for now_ms in [1_000, i64::MAX] {
+        table.expire(now_ms, (Expiring::Ended, now_ms), |_| false);
+    }
+    assert!(table.len() == 1 && table.has_batches(ProducerId(7)));
 }
 
 #[test]
@@ -297,14 +323,8 @@ fn the_third_format_is_still_read() {
 #[test]
 fn a_full_table_keeps_producers_with_an_open_transaction() {
     let mut table = in_transaction();
-    for id in (10..).take(MAX_PRODUCERS + 1) {
-        let other = Sequenced {
-            producer_id: ProducerId(id),
-            ..batch(1, 0, 0)
-        };
-        table.record(&other, (Offset(id), Offset(id)), Offset(0));
-    }
-    assert!(table.len() < MAX_PRODUCERS);
+    end_transactions_of(&mut table, (10..).take(MAX_ENDED + 1));
+    assert!(table.len() < MAX_ENDED);
     assert!(table.has_batches(ProducerId(7)));
 }
 
@@ -312,7 +332,7 @@ fn a_full_table_keeps_producers_with_an_open_transaction() {
 fn outlives(table: &mut ProducerTable, hour: i64) -> bool {
     const HOUR_MS: i64 = 3_600_000;
     let now_ms = (240 + hour) * HOUR_MS;
-    table.expire(now_ms, now_ms - 24 * HOUR_MS, |_| false);
+    table.expire(now_ms, (Expiring::All, now_ms - 24 * HOUR_MS), |_| false);
     !table.is_empty()
 }
 
@@ -461,7 +481,7 @@ fn packing_changes_nothing_that_is_known_of_a_producer() {
                 });
             }
             2 => {
-                table.expire(now, now - 600, |_| false);
+                table.expire(now, (Expiring::All, now - 600), |_| false);
                 plain.values_mut().for_each(|it| it.note_check(now, now));
                 plain.retain(|_, it| it.active_until_ms() >= now - 600);
             }

@@ -4,6 +4,7 @@ use chronik_model::batch::BatchHeader;
 use chronik_model::batch::ControlKind::{Abort, Commit};
 use chronik_model::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 use chronik_sim_disk::Crash;
+use chronik_storage::log::producers::Expiring;
 use chronik_storage::log::transactions::{InTransaction, MAX_ABORTS_PER_SEGMENT};
 
 use super::{World, request};
@@ -77,7 +78,10 @@ fn an_open_transaction_outlives_its_records_and_the_expiry_of_its_producer() {
     world.shell.store.delete_records(world.slot, start, None);
     world.shell.drain().unwrap();
     world.crash(Crash::Power);
-    world.shell.store.expire_producers(world.slot, 0, i64::MAX);
+    world
+        .shell
+        .store
+        .expire_producers(world.slot, 0, (Expiring::All, i64::MAX));
     let producers = world.log().describe_producers().into_iter();
     let producers = producers.map(|it| (it.producer_id.0, it.transaction_start));
     assert_eq!(producers.collect::<Vec<_>>(), [(1, Some(Offset(0)))]);
