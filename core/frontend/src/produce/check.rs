@@ -6,8 +6,8 @@ use bytes::Bytes;
 use chronik_controller::TopicImage;
 use chronik_messages::{Acks, Claim, ClusterView, ProducePart, Ticket};
 use chronik_model::batch::{
-    BatchError, BatchHeader, BatchMut, ProduceRules, TimestampRule, check_records, recompress,
-    validate_produced,
+    BatchError, BatchHeader, BatchMut, BatchView, ProduceRules, TimestampRule, check_records,
+    recompress, validate_produced,
 };
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::config::{TimestampType, TopicCompression, TopicConfig};
@@ -123,13 +123,17 @@ fn rules(config: &TopicConfig, now: Now, version: i16) -> ProduceRules {
             after_max_ms: (config.message_timestamp_after_max_ms).saturating_add(now.doubt_ms),
         },
     };
+    let mut decompress = DecompressLimits::of_topic(config.max_message_bytes);
+    if config.cleanup_compact {
+        decompress.max_bytes = DecompressLimits::COMPACTION.max_bytes;
+    }
     ProduceRules {
         max_message_bytes: config.max_message_bytes,
         zstd_allowed: version >= ZSTD_VERSION,
         transactional_allowed: false,
         keys_required: config.cleanup_compact,
         timestamps,
-        decompress: DecompressLimits::of_topic(config.max_message_bytes),
+        decompress,
     }
 }
 
@@ -151,6 +155,9 @@ fn check_batch(
         None => (check_records(view, rules, scratch)?, None),
         Some(wanted) => {
             let (found, repacked) = recompress(view, rules, wanted, scratch)?;
+            if config.cleanup_compact {
+                check_compactable(&repacked, records.len(), rules, scratch)?;
+            }
             (found, Some(repacked))
         }
     };
@@ -174,6 +181,24 @@ fn check_batch(
         "a stored batch has the time of its newest record"
     );
     Ok((changed.into(), stored))
+}
+
+/// A large batch may unpack to more than the limit. Once it is packed more tightly, compaction may no longer read it.
+fn check_compactable(
+    repacked: &[u8],
+    sent_bytes: usize,
+    rules: &ProduceRules,
+    scratch: &mut Decompressor,
+) -> Result<(), BatchError> {
+    let decompress = DecompressLimits::COMPACTION;
+    if decompress.for_input(sent_bytes) > decompress.max_bytes {
+        let rules = ProduceRules {
+            decompress,
+            ..*rules
+        };
+        check_records(&BatchView::parse(repacked)?, &rules, scratch)?;
+    }
+    Ok(())
 }
 
 /// The codec and the level that a topic asks for, if its batches are to be packed anew.

@@ -22,6 +22,12 @@ impl DecompressLimits {
     /// Output of up to this many bytes per byte of input is allowed even above
     /// [`DecompressLimits::max_bytes`]: who sends that much is no bomb.
     pub const HARMLESS_RATIO: usize = 4;
+    /// What compaction unpacks of a batch, which it needs in memory as a whole. It has no ratio, as a topic's codec and
+    /// compaction itself pack records anew.
+    pub const COMPACTION: Self = Self {
+        max_bytes: 64 * 1024 * 1024,
+        max_ratio: usize::MAX,
+    };
 
     /// For records that are checked piece by piece, in a topic that takes batches of this size. What they
     /// cost in memory has a bound of its own, so the limit is for the time that one batch can take.

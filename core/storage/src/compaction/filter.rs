@@ -10,13 +10,6 @@ use chronik_model::{Offset, mutant};
 use super::OffsetMap;
 use super::transactions::Batches;
 
-/// What is unpacked of a batch, which has to be in memory as a whole here. Larger ones stay as they are, and so do the tombstones
-/// behind them, whose keys they may hold.
-const STORED_BATCH: DecompressLimits = DecompressLimits {
-    max_bytes: 64 << 20,
-    max_ratio: 4_096,
-};
-
 /// What is the same for all batches of a compaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rules {
@@ -88,12 +81,13 @@ pub fn learn(
     Ok(true)
 }
 
-/// The records of a batch, unless they are more than [`STORED_BATCH`] allows.
+/// The records of a batch, unless they are more than [`DecompressLimits::COMPACTION`] allows. Produce refuses such a
+/// batch, so it is older than its topic's policy, or another cluster's. It stays as it is, and so do the tombstones behind it.
 fn records_within_memory<'a>(
     batch: &BatchView<'a>,
     scratch: &'a mut Decompressor,
 ) -> Result<Option<Records<'a>>, BatchError> {
-    match batch::records(batch, scratch, STORED_BATCH) {
+    match batch::records(batch, scratch, DecompressLimits::COMPACTION) {
         Err(BatchError::Compression(CompressionError::LimitExceeded { .. })) => Ok(None),
         records => records.map(Some),
     }
@@ -174,8 +168,8 @@ impl Rules {
                 Remainder::Nothing
             });
         }
-        let records: Vec<_> =
-            batch::records(batch, scratch, STORED_BATCH)?.collect::<Result<_, _>>()?;
+        let records: Vec<_> = batch::records(batch, scratch, DecompressLimits::COMPACTION)?
+            .collect::<Result<_, _>>()?;
         let spec = BatchSpec {
             delete_horizon_ms: Some(self.now_ms.saturating_add(self.delete_retention_ms)),
             ..spec_of(header)?
@@ -347,7 +341,7 @@ mod tests {
 
     #[test]
     fn a_batch_that_unpacks_to_too_much_stays_whole_and_holds_up_nobody() {
-        let record = format!("a={}", "0".repeat(5 << 20));
+        let record = format!("a={}", "0".repeat(65 << 20));
         let spec = BatchSpec {
             codec: Codec::Zstd,
             ..BatchSpec::default()

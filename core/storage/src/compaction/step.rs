@@ -240,7 +240,7 @@ mod tests {
             assert_eq!(compacted(&segment.into()), expected);
         };
         check(b"small", &[]);
-        // This compresses too well to be unpacked in memory.
-        check(&vec![0; 5 << 20], &[10, 11]);
+        // This is too large to be unpacked in memory.
+        check(&vec![0; 65 << 20], &[10, 11]);
     }
 }
