@@ -165,6 +165,13 @@ MEANT: tuple[Difference, ...] = (
             Row(
                 Subject.TRANSACTIONS,
                 "WriteTxnMarkers",
+                "An administrator's marker gets INVALID_REQUEST if its coordinator epoch is higher than that of the "
+                "producer's last marker, and than that of the oldest transaction coordinator.",
+                "It could fence the coordinator, and the producer's next transaction would never end.",
+            ),
+            Row(
+                Subject.TRANSACTIONS,
+                "WriteTxnMarkers",
                 "The response has one result for each marker.",
             ),
             Row(

@@ -16,6 +16,7 @@ from transactions.by_hand import Brokers, ByHand
 TRANSACTIONS = "org.apache.kafka.tools.TransactionsCommand"
 LAST_EPOCH = 32_766
 CONNECTIONS = 8
+INVALID_REQUEST = 42
 
 
 @pytest.fixture
@@ -52,6 +53,20 @@ def test_a_producer_goes_on_with_a_new_id_after_its_last_epoch(brokers: Brokers,
 
     assert seen == [(True, LAST_EPOCH - 1), (True, LAST_EPOCH), (False, 0), (False, 1)]
     assert brokers.committed(topic) == [b"0", b"1", b"2", b"3"]
+
+
+@pytest.mark.chronik_only
+def test_an_abort_by_hand_can_not_fence_the_coordinator(brokers: Brokers, topic: str):
+    (broker,) = brokers.brokers
+    producer = ByHand(brokers, FIRST, "aborted by hand")
+    abort = lambda epoch: brokers.once(broker, producer.writer.marker("", topic, 0, coordinatorEpoch=epoch))
+    producer.write(topic, b"aborted")
+    assert set(error_codes(abort(1_000))) == {INVALID_REQUEST}
+    assert set(error_codes(abort(0))) == {0}
+    producer.finish(commit=False)
+    producer.write(topic, b"committed")
+    producer.finish(commit=True)
+    assert brokers.committed(topic) == [b"committed"]
 
 
 @pytest.mark.kafka_tools

@@ -2,6 +2,7 @@
 //!
 //! - Coordinators on other nodes send it, and so does an administrator who aborts a hanging transaction (KIP-664). The
 //!   first need ClusterAction, the second Alter on the cluster.
+//! - An administrator's marker gets INVALID_REQUEST if its coordinator epoch could fence the producer's coordinator.
 //! - v2 names the protocol of the transaction, which decides the epochs that a marker may have (KIP-1228).
 //! - A partition is answered when its marker is below the high watermark. The answer has one entry for each marker of the
 //!   request, in its order.

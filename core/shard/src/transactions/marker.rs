@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use chronik_messages::{Asker, PartitionAnswer, SentMarker, error_code};
+use chronik_messages::{Asker, PartitionAnswer, SentMarker, TRANSACTIONS_TOPIC, error_code};
+use chronik_model::batch::Marker;
 use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::producers::MarkerTry;
@@ -98,6 +99,17 @@ impl Replicas {
         })
     }
 
+    /// Whether an administrator's marker may have a higher epoch than the producer's coordinator. The partition would then
+    /// refuse that coordinator's markers.
+    fn may_fence_coordinator(&self, slot: LogSlot, marker: &Marker) -> bool {
+        let topic = self.view().image.topic_by_name(TRANSACTIONS_TOPIC);
+        let coordinators = topic.into_iter().flat_map(|it| &it.partitions);
+        let oldest = coordinators.map(|it| it.leader_epoch.0).min();
+        let producers = &self.held_log(slot).producers;
+        let known = producers.coordinator_epoch(marker.producer_id);
+        marker.coordinator_epoch > known.max(oldest).unwrap_or(0)
+    }
+
     fn append_marker(
         &mut self,
         now: Now,
@@ -122,6 +134,9 @@ impl Replicas {
             {
                 return Err(ErrorCode::NotLeaderOrFollower);
             }
+        }
+        if dispatch.is_none() && self.may_fence_coordinator(slot, marker) {
+            return Err(ErrorCode::InvalidRequest);
         }
         if !led.replica.has_min_isr() {
             return Err(ErrorCode::NotEnoughReplicas);

@@ -170,6 +170,13 @@ fn a_coordinator_whose_successor_has_sent_a_marker_is_not_asked() {
         ..marker(1, 0, Abort)
     };
     bench.mark(of_successor, None);
+    assert_eq!(bench.results(), [ErrorCode::InvalidRequest]);
+    let slot = bench.shard.replicas.led_slot(bench.partition(OWN)).unwrap();
+    let dispatch = Dispatch {
+        leader_epoch: bench.shard.leader_epoch(slot).unwrap(),
+        number: 1,
+    };
+    bench.mark(of_successor, Some(dispatch));
     assert_eq!(bench.results(), [OK]);
     bench.produce(1, 0, 0);
     assert_eq!(bench.results(), [CoordinatorNotAvailable]);
