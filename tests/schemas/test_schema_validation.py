@@ -442,3 +442,15 @@ def test_the_speed_of_each_level(start: Start, note_bytes: int, record_property)
         record_property(name, figure)
         print(f"{name}: {figure}")
     assert best["id"][0] > best["plain"][0] * 0.6
+
+
+def test_json_passes_only_what_was_checked(start: Start):
+    registry = start()
+    properties = {"user": {"pattern": "^(?!admin)"}, "mail": {"type": "string", "format": "email"}}
+    create_topic(registry.broker.bootstrap, "users", 1, level("payload"))
+    number = registry.register("users-value", {"schemaType": "JSON", "schema": json.dumps({"properties": properties})})
+    told = lambda **value: verdict(registry.broker, "users", framing(number) + json.dumps(value).encode())
+
+    assert "can not check the pattern ^(?!admin)" in told(user="admin").records.get(0, "")
+    assert "does not have the format email" in told(mail="admin").records.get(0, "")
+    assert told(mail="admin@example.com")[:2] == (0, 0)

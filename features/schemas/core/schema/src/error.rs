@@ -33,7 +33,7 @@ impl PayloadError {
         }))
     }
 
-    /// The payload may be right, but it needs more than a [`Budget`](crate::Budget) gives.
+    /// The payload may be right, but it needs more than a [`Budget`](crate::Budget) gives, or than validation can check.
     #[cold]
     pub fn over_budget(reason: impl Into<String>) -> Self {
         let mut error = Self::new(reason);

@@ -5,6 +5,7 @@
 
 mod compare;
 mod documents;
+mod format;
 mod java;
 mod java_pattern;
 mod load;
@@ -17,7 +18,7 @@ mod validate;
 mod value_type;
 
 use self::node::Graph;
-use self::validate::Missing;
+use self::validate::{Doubt, Missing};
 use crate::json::{Json, SchemaTexts, Syntax};
 use crate::{Budget, Direction, Finding, Import, PayloadError, Policy, Rules, SchemaError};
 
@@ -94,10 +95,7 @@ impl Schema {
     ) -> Result<(), PayloadError> {
         let mut value = Json::parse(json)?;
         let mut compact = value.to_string();
-        if self
-            .validate(compact.as_bytes(), &mut budget.clone())
-            .is_err()
-        {
+        if self.check(compact.as_bytes(), &mut budget.clone()).is_err() {
             let mut sorted = Json::of_payload(compact.as_bytes())?;
             sorted.sort_keys();
             let missing = validate::missing_defaults(&self.graph, &sorted, &mut budget.clone())?;
@@ -113,13 +111,27 @@ impl Schema {
             }
             fill(&mut value, &sorted, &missing)?;
             compact = value.to_string();
-            self.validate(compact.as_bytes(), budget)?;
+            self.check(compact.as_bytes(), budget)?;
         }
         out.extend_from_slice(compact.as_bytes());
         Ok(())
     }
 
+    /// A value passes only if it is known to fit.
     pub(crate) fn validate(&self, payload: &[u8], budget: &mut Budget) -> Result<(), PayloadError> {
+        self.check(payload, budget)?.map_or(Ok(()), |doubt| {
+            Err(PayloadError::over_budget(format!(
+                "validation can not check {doubt}: change the schema"
+            )))
+        })
+    }
+
+    /// Refuses a value that is known not to fit. Gives a part of the schema that has left a doubt.
+    fn check(
+        &self,
+        payload: &[u8],
+        budget: &mut Budget,
+    ) -> Result<Option<Doubt<'_>>, PayloadError> {
         let mut json = Json::of_payload(payload)?;
         json.sort_keys();
         validate::payload(&self.graph, &json, budget)

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_model::IntoBTree;
 
 use super::documents::{Documents, Draft, Place, dynamic_anchor};
+use super::format::Format;
 use super::node::{
     Arrays, Bounds, Combine, Graph, Id, Node, Numbers, Objects, Rest, Slot, Texts, canonical,
 };
@@ -79,8 +80,6 @@ const KEYWORDS: [(&str, Draft, &[&str]); 9] = [
         &["minLength", "maxLength", "pattern"],
     ),
 ];
-/// The keywords that can ask something of a value, and that validation leaves out.
-const UNCHECKED: [&str; 3] = ["format", "contentEncoding", "contentMediaType"];
 /// The vocabulary "validation" has these, and all that begin with `min` or `max`.
 const VALIDATING: [&str; 10] = [
     "type",
@@ -206,7 +205,7 @@ impl<'a> Loader<'a> {
 
     fn load(&mut self, id: Id, place: Place<'a>) {
         self.place = place;
-        self.is_partial = UNCHECKED.iter().any(|it| self.get(it).is_some());
+        self.is_partial = false;
         let mut parts = self.parts();
         let mut node = match parts.len() {
             0 | 1 => parts.pop().unwrap_or_default(),
@@ -232,11 +231,17 @@ impl<'a> Loader<'a> {
             has_default: self.get("default").is_some(),
             is_connect_bytes,
             logical: logical.or_else(|| is_connect_bytes.then_some(Logical::Bytes)),
+            format: self.format(),
             is_partial: self.is_partial,
         };
         if let Some(it) = self.graph.slots.get_mut(id.0 as usize) {
             *it = slot;
         }
+    }
+
+    fn format(&self) -> Option<Format> {
+        let only_refers = self.place.draft < Draft::Of2019 && self.get("$ref").is_some();
+        Format::named(self.get("format").filter(|_| !only_refers)?.as_str()?)
     }
 
     fn title(&self) -> &'a str {
@@ -360,7 +365,7 @@ impl<'a> Loader<'a> {
             .find(self.place, reference)
             .filter(|it| is_schema(it.json))
         else {
-            // A draft's own schema is known to Confluent. Here it accepts everything.
+            // A draft's own schema is known to Confluent. Here it leaves a doubt.
             self.is_partial = true;
             if Draft::of(reference).is_none() {
                 let reason = "leads to no part of the schema or its references. Nothing is fetched: register another schema, and add a reference with its name";

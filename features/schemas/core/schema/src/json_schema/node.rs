@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::ops::Index;
 
+use super::format::Format;
 use super::number::Number;
 use super::pattern::Patterns;
 use crate::Logical;
@@ -37,7 +38,8 @@ pub(super) struct Slot {
     pub is_connect_bytes: bool,
     /// What its values stand for, by the keywords of Kafka Connect.
     pub logical: Option<Logical>,
-    /// It has a keyword that validation leaves out, such as `format`. A value that passes may not satisfy it.
+    pub format: Option<Format>,
+    /// It has a wrong keyword, or a `$ref` to a draft's own schema. A value that passes may not satisfy it.
     pub is_partial: bool,
 }
 

@@ -1,6 +1,6 @@
 //! Regular expressions of ECMAScript, run in linear time.
 //!
-//! That rules out lookaround and backreferences. A schema may have them, as Confluent takes it, but they decide nothing.
+//! That rules out lookaround and backreferences. A schema may have them, as Confluent takes it, but they leave a doubt.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};

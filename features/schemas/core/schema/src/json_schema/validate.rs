@@ -1,14 +1,17 @@
 //! Whether a value satisfies a schema.
 //!
-//! `format` and some patterns are not checked. A value passes them with a doubt. `not`, `oneOf`, `if` and `maxContains` can
-//! refuse a value because it passes a part, and do so only without a doubt. So no valid value is refused.
+//! Some formats and patterns can not be checked. A value passes them with a doubt, for which a topic refuses it and a
+//! serializer does not. `not`, `oneOf`, `if` and `maxContains` can refuse a value because it passes a part, and do so only
+//! without a doubt.
 //!
 //! The crate `jsonschema` takes no budget of steps, and 64 definitions that each refer twice to the
 //! next ask for 2^64 checks. It also needs the system's randomness, and changes how `serde_json`
 //! reads numbers in every crate.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
+use super::format::Format;
 use super::member;
 use super::node::{
     Arrays, Bounds, Combine, Graph, Id, Node, Numbers, Objects, ROOT, Texts, canonical,
@@ -26,9 +29,15 @@ const BYTES_PER_STEP: usize = 16;
 /// The most defaults that one record gets.
 const MAX_MISSING: usize = 10_000;
 
-/// The keys of `json` are sorted.
-pub(super) fn payload(graph: &Graph, json: &Json, budget: &mut Budget) -> Checked {
-    Validator::new(graph, budget, 0).check(ROOT, json, &mut [])
+/// The keys of `json` are sorted. Gives a doubt if the value has passed with any.
+pub(super) fn payload<'a>(
+    graph: &'a Graph,
+    json: &Json,
+    budget: &mut Budget,
+) -> Result<Option<Doubt<'a>>, PayloadError> {
+    let mut validator = Validator::new(graph, budget, 0);
+    validator.check(ROOT, json, &mut [])?;
+    Ok(validator.last_doubt.filter(|_| validator.doubts > 0))
 }
 
 /// As [`payload`], but a required property with a default may be missing. Gives those, sorted by object and name.
@@ -53,6 +62,31 @@ pub(super) struct Missing<'a> {
     pub default: &'a str,
 }
 
+/// A part of a schema that could not be checked.
+#[derive(Clone, Copy)]
+pub(super) enum Doubt<'a> {
+    Pattern(&'a str),
+    Format(&'static str),
+    /// See [`super::node::Slot::is_partial`].
+    Keyword,
+}
+
+impl fmt::Display for Doubt<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Pattern(source) => write!(
+                out,
+                "the pattern {}, which has lookaround, backreferences or flags, or costs too much",
+                shortened(source)
+            ),
+            Self::Format(name) => write!(out, "the format {name}"),
+            Self::Keyword => {
+                out.write_str("a $ref out of the schema, or a keyword with a wrong value")
+            }
+        }
+    }
+}
+
 struct Validator<'a, 'b> {
     graph: &'a Graph,
     budget: &'b mut Budget,
@@ -60,6 +94,7 @@ struct Validator<'a, 'b> {
     open: Vec<usize>,
     /// How often a value has passed something that was not checked.
     doubts: u64,
+    last_doubt: Option<Doubt<'a>>,
     missing: Vec<Missing<'a>>,
     /// So many required properties may be missing, if they have a default.
     max_missing: usize,
@@ -85,6 +120,7 @@ impl<'a, 'b> Validator<'a, 'b> {
             budget,
             open: Vec::new(),
             doubts: 0,
+            last_doubt: None,
             missing: Vec::new(),
             max_missing,
         }
@@ -100,11 +136,32 @@ impl<'a, 'b> Validator<'a, 'b> {
         if !fits_type(&self.graph[id].node, json) {
             return Err(self.expected(id, json));
         }
-        self.doubts += u64::from(self.graph[id].is_partial);
+        if self.graph[id].is_partial {
+            self.doubt(Doubt::Keyword);
+        }
+        if let (Some(format), Json::Text(text)) = (self.graph[id].format, json) {
+            self.format(format, text)?;
+        }
         self.open.push(self.graph[id].resource);
         let checked = self.node(&self.graph[id].node, json, seen);
         self.open.pop();
         checked
+    }
+
+    const fn doubt(&mut self, doubt: Doubt<'a>) {
+        self.doubts += 1;
+        self.last_doubt = Some(doubt);
+    }
+
+    fn format(&mut self, Format { name, fits }: Format, text: &str) -> Checked {
+        let Some(fits) = fits else {
+            self.doubt(Doubt::Format(name));
+            return Ok(());
+        };
+        self.spend_bytes(text.len())?;
+        require(fits(text), || {
+            format!("\"{}\" does not have the format {name}", shortened(text))
+        })
     }
 
     fn node(&mut self, node: &'a Node, json: &Json, seen: &mut Seen) -> Checked {
@@ -358,10 +415,13 @@ impl<'a, 'b> Validator<'a, 'b> {
 
     /// `None` if the pattern can not be run, or if it would take most of the budget.
     fn matches(&mut self, pattern: usize, text: &str) -> Result<Option<bool>, PayloadError> {
-        let prepared = self.graph.patterns.prepare(pattern, text);
+        let graph = self.graph;
+        let prepared = graph.patterns.prepare(pattern, text);
         let prepared = prepared.filter(|it| it.1 <= self.budget.steps() / 2);
         self.budget.spend(prepared.map_or(1, |it| it.1))?;
-        self.doubts += u64::from(prepared.is_none());
+        if prepared.is_none() {
+            self.doubt(Doubt::Pattern(graph.patterns.source(pattern)));
+        }
         Ok(prepared.map(|it| it.0.is_match(text)))
     }
 

@@ -34,7 +34,7 @@ fn each_keyword_takes_one_value_and_refuses_another() {
         ("{'exclusiveMinimum': -1.5}", "-1.25", "-15e-1", "-15e-1 is not above -1.5"),
         ("{'maximum': 10, 'exclusiveMaximum': true}", "9.9", "10", "10 is not below 10"),
         ("{'pattern': '^\\\\d{2}[\\\\w-.]{$'}", "'12-{'", "'1\\u0663a{'", "\"1\u{663}a{\" does not match ^\\d{2}[\\w-.]{$"),
-        ("{'pattern': '^(?!a)', 'type': 'string', 'format': 'email'}", "'b'", "1", "expected string, and found 1"),
+        ("{'type': 'string', 'format': 'password', 'contentEncoding': 'base64'}", "'b'", "1", "expected string, and found 1"),
         ("{'items': {'required': ['a']}}", "[{'a': 1}]", "[1, {}]", "[1].a: this required property is missing"),
         ("{'items': [{}], 'additionalItems': false}", "[1]", "[1, 2]", "[1]: the schema allows nothing here"),
         ("{@2020, 'prefixItems': [{}], 'items': {'type': 'null'}}", "[1, null]", "[1, 2]", "[1]: expected null, and found 2"),
@@ -131,7 +131,8 @@ fn a_stored_schema_may_break_rules_that_a_new_one_may_not() {
     ];
     for (text, reason) in cases {
         assert_eq!(parse(text, &[], Rules::New).unwrap_err().0, reason);
-        assert_eq!(fault(&parse(text, &[], Rules::Stored).unwrap(), "[1]"), "");
+        let stored = parse(text, &[], Rules::Stored).unwrap();
+        stored.encode(&[], "[1]", &mut Vec::new()).unwrap();
     }
     assert!(parse("[]", &[], Rules::Stored).is_err());
     assert!(
@@ -166,7 +167,7 @@ fn a_schema_that_asks_for_endless_work_ends_at_the_budget() {
 }
 
 #[test]
-fn what_is_not_checked_refuses_no_value() {
+fn what_can_not_be_checked_fails_validation_and_is_encoded() {
     #[rustfmt::skip]
     let around = [
         ("{'not': PART}", "'a'", ""),
@@ -180,19 +181,55 @@ fn what_is_not_checked_refuses_no_value() {
         ("{'not': {'anyOf': [{'allOf': [PART, false]}, {}]}}", "'a'", "the schema rules out \"a\" with \"not\""),
     ];
     for part in [
-        "{'format': 'date'}",
+        "{'format': 'iri'}",
         "{'pattern': '^(?!a)'}",
         "{'pattern': '(b)\\\\1'}",
         "{'$ref': 'http://json-schema.org/draft-07/schema#'}",
     ] {
         for (text, value, reason) in around {
             let text = text.replace("PART", part);
-            assert_eq!(fault(&schema(&text), value), reason, "{text}");
+            let (schema, has_doubt) = (schema(&text), reason.is_empty());
+            let reason = if has_doubt {
+                "validation can not check"
+            } else {
+                reason
+            };
+            assert!(fault(&schema, value).starts_with(reason), "{text}");
+            let encoded = schema.encode(&[], &json(value), &mut Vec::new());
+            assert_eq!(encoded.is_ok(), has_doubt, "{text}");
         }
     }
     let slow = schema("{'pattern': '^[a-z]{1,5500}$'}");
-    assert_eq!(fault(&slow, &format!("'{}'", "a".repeat(5_500))), "");
-    assert_ne!(fault(&slow, "'A'"), "");
+    let long = fault(&slow, &format!("'{}'", "a".repeat(5_500)));
+    assert!(long.starts_with("validation can not check the pattern"));
+    assert_eq!(fault(&slow, "'a'"), "");
+}
+
+#[test]
+fn a_string_has_its_format() {
+    #[rustfmt::skip]
+    let cases: [(&str, &[&str], &[&str]); 13] = [
+        ("date", &["2024-02-29"], &["2023-02-29", "2024-2-9"]),
+        ("time", &["23:59:60Z", "10:00:00.123456-02:30"], &["10:00:00", "24:00:00Z"]),
+        ("date-time", &["2026-12-24T10:00:00Z", "2026-12-24t10:00:00.5z"], &["2026-12-24T10:00:00", "2026-12-24"]),
+        ("duration", &["P1Y2DT3M", "PT0.5S", "P2W"], &["P", "P1DT", "P1H"]),
+        ("email", &["a.b+c@example.com", "a@[127.0.0.1]", "a@[IPv6:::1]"], &["admin", "a..b@example.com", "a@-"]),
+        ("hostname", &["a-1.example", "a"], &["", "a_b", "-a"]),
+        ("ipv4", &["10.0.0.1"], &["10.0.0.256", "10.0.1"]),
+        ("ipv6", &["::1"], &[":::1"]),
+        ("uri", &["https://u:p@[::1]:8/a//b?c=%20#d", "urn:a:b", "file:///a"], &["/a", "http://a b", "http://a/%zz"]),
+        ("uri-reference", &["", "../a:b#c", "//a", "/", "a:b"], &["a b", "#a#b", "1:b"]),
+        ("uuid", &["2EB8AA08-aa98-11ea-b4aa-73b441d16380"], &["2eb8aa08aa9811eab4aa73b441d16380"]),
+        ("json-pointer", &["", "/a~1b/0"], &["a", "/~2"]),
+        ("relative-json-pointer", &["0#", "12/a"], &["/a", "01"]),
+    ];
+    for (name, good, bad) in cases {
+        let schema = schema(&format!("{{'format': '{name}'}}"));
+        let passes = |text: &str| fault(&schema, &format!("'{text}'")).is_empty();
+        good.iter().for_each(|it| assert!(passes(it), "{it}"));
+        bad.iter().for_each(|it| assert!(!passes(it), "{it}"));
+        assert_eq!(fault(&schema, "1"), "");
+    }
 }
 
 #[test]
