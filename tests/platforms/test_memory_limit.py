@@ -30,9 +30,10 @@ GROUP = "/sys/fs/cgroup/system.slice/chronik.service"
 KINDS = (*state.KINDS, "schemas")
 WIDE = 100
 SESSIONS = 2_000
-IDLE_CONNECTIONS = 1_000
+# By the limit in MiB, which has room for 665 and for 1,270 connections.
+IDLE_CONNECTIONS = {256: 500, 395: 1_000}
 IN_FLIGHT = 5
-# The smallest limit of which the server does not warn.
+# The smallest limit that has room for the largest request.
 ADVISED_MIB = 395
 BATCH_BYTES = 900_000
 
@@ -50,7 +51,7 @@ def fill(kind: str, is_refused: Callable[[int], bool]) -> None:
         deadline.check(f"a refusal of {kind}")
 
 
-def fill_state(service: Service, clients: Clients) -> None:
+def fill_state(service: Service, clients: Clients, limit_mib: int) -> None:
     """The kinds with a limit of their own come first, so that they reach it."""
     connection = clients.enter_context(connect())
     for key_type in (0, 1):
@@ -85,7 +86,7 @@ def fill_state(service: Service, clients: Clients) -> None:
     fill("partitions", add_partitions)
     tenants = service.machine.run("chronik topic list").count("tenant-")
     state.add_sessions(service, clients, SESSIONS)
-    state.add_connections(service, clients, IDLE_CONNECTIONS)
+    state.add_connections(service, clients, IDLE_CONNECTIONS[limit_mib])
     fill("members", add_hundred("member", state.join, 0))
     fill("offsets", add_hundred("offsets", lambda name: state.commit(name, PARTITIONS), -2))
     fill("transactional ids", add_hundred("id", state.init, 4))
@@ -146,7 +147,6 @@ def test_full_state_a_flood_and_a_start_after_a_reset_fit_the_limit(
     service.machine.append("/etc/systemd/system/chronik.service.d/limit.conf", f"[Service]\nMemoryMax={limit_mib}M\n")
     service.machine.run("systemctl daemon-reload && systemctl enable --now chronik")
     assert f"the memory limit is {limit_mib} MiB" in service.log()
-    assert ("the kernel kill" in service.log()) == (limit_mib < ADVISED_MIB)
     create_topic(service.bootstrap, "orders", PARTITIONS)
     create_topic(service.bootstrap, "large")
 
@@ -155,7 +155,7 @@ def test_full_state_a_flood_and_a_start_after_a_reset_fit_the_limit(
         return {kind: int(series[f'chronik_state_entries{{kind="{kind}"}}']) for kind in KINDS}
 
     with Clients(service.bootstrap) as clients:
-        fill_state(service, clients)
+        fill_state(service, clients, limit_mib)
         flood(limit_mib, producers)
         full = watch("state of each kind", entries, lambda it: all(it.values()))
         record_property(f"in {limit_mib} MiB", f"{full}; {assert_never_killed(service, limit_mib)}")

@@ -8,16 +8,19 @@ from support import raw, wire
 from support.admin import create_topic
 from support.batches import batch_of
 from support.deadline import PATIENCE_S
-from support.harness import Broker
+from support.proc import memory_mib
 
 pytestmark = pytest.mark.chronik_only
 
 MIB = 1 << 20
 MESSAGE_TOO_LARGE = 10
+# A smaller one would limit requests.
+BUDGET = {"chronik.memory.bytes": str(128 * MIB)}
 
 
 @pytest.mark.parametrize("is_repacked", [False, True])
-def test_a_compacted_topic_refuses_a_batch_that_compaction_could_not_read(broker: Broker, topic: str, is_repacked):
+def test_a_compacted_topic_refuses_a_batch_that_compaction_could_not_read(start_broker, topic: str, is_repacked):
+    broker = start_broker(BUDGET)
     repacking = {"compression.type": "zstd", "max.message.bytes": str(80 * MIB)} if is_repacked else {}
     create_topic(broker.bootstrap, topic, 1, {"cleanup.policy": "compact"} | repacking)
 
@@ -28,3 +31,15 @@ def test_a_compacted_topic_refuses_a_batch_that_compaction_could_not_read(broker
             return raw.produce(connection, topic, 0, batch.encode())
 
     assert [code_for(65), code_for(20)] == [MESSAGE_TOO_LARGE, 0]
+
+
+def test_an_oversized_batch_is_refused_without_being_held_in_memory(start_broker):
+    broker = start_broker(BUDGET)
+    create_topic(broker.bootstrap, "t", 3)
+    batches = [raw.record_batch(it) for it in (b"before", bytes(100_000_000), b"behind")]
+    before = memory_mib(broker.pid)
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+        answer = connection.exchange(raw.produce_requests("t", dict(enumerate(batches))))
+        assert [code for code, _ in raw.produced(answer).values()] == [0, MESSAGE_TOO_LARGE, 0]
+        assert raw.produce(connection, "t", 1, batches[0]) == 0
+    assert memory_mib(broker.pid) < before + 30

@@ -1,5 +1,7 @@
 """Threads by `chronik.cores`, and the memory budget by the limit of the cgroup."""
 
+from contextlib import ExitStack, suppress
+
 import pytest
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
 
@@ -29,7 +31,7 @@ def test_the_budget_follows_the_limit(new_broker, version: int, limit_mib: int |
     first = broker.stderr().splitlines()[0]
     assert f"chronik.memory.bytes={budget_mib * MIB} " in first
     assert (f"the memory limit is {limit_mib} MiB" if limit_mib else "no memory limit") in first
-    assert ("does not fit" in broker.stderr()) == ("kernel" in broker.stderr()) == (limit_mib == 64)
+    assert "kernel" not in broker.stderr()
 
 
 def test_a_derived_budget_refuses_no_request_and_returns_after_a_live_one(new_broker):
@@ -50,11 +52,30 @@ def test_a_derived_budget_refuses_no_request_and_returns_after_a_live_one(new_br
         wait_until("the budget", PATIENCE_S, lambda mib=budget_mib: scrape(broker)[BUDGET] == mib * MIB)
 
 
-def test_a_tight_limit_gets_a_warning(new_broker):
+def test_a_tight_limit_refuses_a_request_that_does_not_fit(new_broker):
     broker = new_broker(properties=dict(SMALL_JOURNAL))
     confine(broker, 256)
     broker.start()
-    assert "the largest request, 100 MiB, does not fit the memory limit of 256 MiB" in broker.stderr()
+    create_topic(broker.bootstrap, "t", 60)
+    request = lambda count: raw.produce_requests("t", dict.fromkeys(range(count), raw.record_batch(bytes(1_000_000))))
+    with wire.Connection(broker.port, PATIENCE_S) as producer:
+        assert raw.produce_error(producer.exchange(request(20))) == wire.ERROR_NONE
+        with suppress(ConnectionError):
+            producer.sock.sendall(request(60))
+        assert producer.closed_by_peer()
+    broker.wait_for_line("the memory limit has no room")
+
+
+@pytest.mark.parametrize("settings", [{}, {"max.connections": "400"}])
+def test_connections_follow_the_limit_unless_they_are_set(new_broker, settings: dict[str, str]):
+    broker, served = new_broker(properties=SMALL_JOURNAL | settings), 0
+    confine(broker, 128)
+    broker.start()
+    with ExitStack() as connections, suppress(ConnectionError):
+        while served < 300:
+            connections.enter_context(wire.Connection(broker.port, PATIENCE_S)).call(wire.API_VERSIONS, 0)
+            served += 1
+    assert served == 300 if settings else 250 < served <= 266
 
 
 def test_a_limit_that_is_too_small_gets_a_warning_and_the_server_runs(new_broker):

@@ -2,6 +2,8 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use crate::produce::OversizedBatches;
+
 /// Bytes of the size in front of a frame.
 pub const PREFIX_BYTES: usize = 4;
 
@@ -50,6 +52,11 @@ pub enum FrameError {
         /// [`FrameLimits::max_frame_bytes`] of the connection.
         limit: u32,
     },
+    /// More bytes of a request have come than [`FrameReader::restrain`] allows.
+    #[error(
+        "its request has over {0} bytes, for which the memory limit has no room: send smaller requests, or raise the limit"
+    )]
+    NoRoom(usize),
 }
 
 /// What else comes to a Kafka port, by its first four bytes. As sizes they are so large that no connection begins with
@@ -101,6 +108,8 @@ pub struct FrameReader {
     /// No prefix has been read yet.
     is_new: bool,
     state: State,
+    /// Of the frame in progress: what drops its batches, and the most bytes that may stay.
+    restraint: Option<Box<(OversizedBatches, usize)>>,
 }
 
 #[derive(Debug)]
@@ -129,6 +138,7 @@ impl FrameReader {
             limits,
             is_new: true,
             state: State::START,
+            restraint: None,
         }
     }
 
@@ -137,11 +147,25 @@ impl FrameReader {
         self.limits = limits;
     }
 
+    /// From now on, the request in progress loses the records of batches above `most_batch_bytes` as they come, if it is a
+    /// Produce. What stays of it may have `most_bytes`.
+    pub fn restrain(&mut self, most_batch_bytes: usize, most_bytes: usize) {
+        assert!(self.is_unrestrained(), "a request is restrained once");
+        let batches = OversizedBatches::new(most_batch_bytes);
+        self.restraint = Some(Box::new((batches, most_bytes)));
+    }
+
+    /// Whether a frame is in progress, and [`Self::restrain`] was not called for it.
+    #[must_use]
+    pub const fn is_unrestrained(&self) -> bool {
+        self.frame_bytes() > 0 && self.restraint.is_none()
+    }
+
     /// The next whole frame without its prefix; `None` when more bytes are needed, and then `input`
     /// is empty and may serve another connection.
     ///
     /// # Errors
-    /// A prefix that is negative or beyond the limit, or the greeting of another protocol. The reader then has lost its place.
+    /// A prefix that is negative or beyond the limit, the greeting of another protocol, or a request without room. The reader then has lost its place.
     pub fn next(&mut self, input: &mut BytesMut) -> Result<Option<Bytes>, FrameError> {
         if let State::Prefix { bytes, filled } = &mut self.state {
             fill_prefix(bytes, filled, input);
@@ -164,6 +188,16 @@ impl FrameReader {
             };
         }
         self.gather(input);
+        if let (Some((batches, most_bytes)), State::Body { buffer, size }) =
+            (self.restraint.as_deref_mut(), &mut self.state)
+        {
+            let before = buffer.len();
+            batches.trim(buffer);
+            *size -= before - buffer.len();
+            if buffer.len() > *most_bytes {
+                return Err(FrameError::NoRoom(*most_bytes));
+            }
+        }
         Ok(self.take_complete())
     }
 
@@ -238,7 +272,7 @@ impl FrameReader {
             return None;
         }
         let frame = std::mem::take(buffer).freeze();
-        self.state = State::START;
+        (self.state, self.restraint) = (State::START, None);
         Some(frame)
     }
 }

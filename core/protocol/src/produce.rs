@@ -6,10 +6,12 @@
 //! so that they can be answered in their own form.
 
 mod envelope;
+mod oversized;
 mod request;
 mod response;
 
 pub use envelope::ProduceEnvelope;
+pub(crate) use oversized::OversizedBatches;
 pub use request::{
     ProducePartition, ProducePartitions, ProduceRequest, ProduceTopic, ProduceTopics,
 };

@@ -76,7 +76,7 @@ impl OpenConnections {
         let mut counts = lock(&self.counts);
         if counts.all >= limits.max_connections || counts.files + files > most {
             return Err(format!(
-                "there are {} already, which max.connections or the limit of open files (ulimit -n) allows",
+                "there are {} already, which max.connections or the limit of open files (ulimit -n) allows. The default of max.connections follows the memory limit",
                 counts.all
             ));
         }

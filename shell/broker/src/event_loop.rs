@@ -43,6 +43,7 @@ use chronik_node::{
     PartitionAnswer, ShardInput, ShardReply, ShardRequest, VolumeBytes,
 };
 use chronik_runtime::log;
+use chronik_settings::Room;
 use mio::event::Event;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token};
@@ -75,6 +76,7 @@ pub(crate) struct LoopConfig {
     pub(crate) max_frame_bytes: u32,
     /// Connections that there are files for, on all loops.
     pub(crate) max_connections: usize,
+    pub(crate) room: Room,
     pub(crate) idle: Option<Duration>,
     pub(crate) data_dir: PathBuf,
 }

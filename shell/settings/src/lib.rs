@@ -56,7 +56,7 @@ pub use ephemeral::EPHEMERAL_HOST;
 pub use failure::ConfigFailure;
 pub use flags::ServerFlags;
 pub use http::MetricsConfig;
-pub use limits::{Limits, SocketBuffers};
+pub use limits::{Limits, Room, SocketBuffers};
 pub use listeners::Listener;
 use listeners::{Overrides, items};
 pub use log::{LOGGERS, LogConfig, LogFormat, parse_level, parse_loggers};
@@ -298,7 +298,7 @@ impl Given<'_> {
         all.extend(self.remote.warning.clone());
         let buckets = config.bucket.iter().chain(&config.attachable);
         all.extend(remote::unread_keys(self.settings, buckets));
-        all.extend(self.sizing.warning(&config.limits));
+        all.extend(self.sizing.warning());
         all
     }
 }

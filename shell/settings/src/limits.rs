@@ -3,7 +3,7 @@
 //! A request needs room in memory. One that is larger than its share of the budget is served alone, and comes on top of
 //! it. So `socket.request.max.bytes` is what it says, unless somebody has limited the memory too.
 
-use chronik_model::config::BrokerConfig;
+use chronik_model::config::{BrokerConfig, NetworkSettings};
 
 use super::failure::ConfigFailure;
 use super::settings::Settings;
@@ -17,6 +17,8 @@ const USUAL_DISK_THREADS: usize = 8;
 const BATCH: &str = "message.max.bytes";
 /// Kafka's default. It stands in many a `server.properties`, where nobody means anything by it.
 pub(super) const USUAL_REQUEST_BYTES: usize = 100 << 20;
+/// Kafka's default of `max.connections`.
+const USUAL_CONNECTIONS: usize = 2_147_483_647;
 const RECEIVE_BUFFER: &str = "socket.receive.buffer.bytes";
 const SEND_BUFFER: &str = "socket.send.buffer.bytes";
 /// Kafka's default of both, which stands in its `server.properties` too.
@@ -39,6 +41,28 @@ pub struct Limits {
     pub journal_bytes: u64,
     /// Of the connections to all listeners but that named `BROKER`.
     pub socket_buffers: SocketBuffers,
+    /// What the memory limit has room for.
+    pub room: Room,
+}
+
+/// What fits into a memory limit beside the budget and the state. Without a limit, anything does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Room {
+    /// Bytes of one request.
+    pub request_bytes: usize,
+    /// Connections that have stalled with a full buffer.
+    pub connections: usize,
+}
+
+impl Room {
+    /// The settings, with these connections unless somebody has chosen a `max.connections`.
+    #[must_use]
+    pub const fn applied_to(self, mut network: NetworkSettings) -> NetworkSettings {
+        if network.max_connections == USUAL_CONNECTIONS {
+            network.max_connections = self.connections;
+        }
+        network
+    }
 }
 
 /// The sizes in bytes that the kernel is asked for, and doubles. With `None` it lets a buffer grow to some megabytes.
@@ -103,5 +127,6 @@ pub(super) fn resolve(
         max_request_bytes: most,
         journal_bytes: broker.journal_bytes,
         socket_buffers: SocketBuffers::of(settings, sizing.has_limit()),
+        room: sizing.room(),
     })
 }

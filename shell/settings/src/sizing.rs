@@ -11,9 +11,9 @@ use chronik_model::config::MEMORY_IS_DERIVED;
 use chronik_model::usage::STATE_LIMIT_KEY;
 
 use crate::cgroup::MemoryLimit;
-use crate::limits::{MEMORY, REQUEST, USUAL_REQUEST_BYTES};
+use crate::limits::{MEMORY, REQUEST, Room, USUAL_REQUEST_BYTES};
+use crate::parsed;
 use crate::settings::{Origin, Settings};
-use crate::{Limits, parsed};
 
 const CORES: &str = "chronik.cores";
 const REMOTE: &str = "chronik.remote.memory.bytes";
@@ -31,6 +31,10 @@ const LEAST_STATE_BYTES: u64 = 8 * MIB;
 /// What no limit of ours counts: the buffers of 200 busy sockets, the kernel's objects of files, and a scrape.
 /// It shares the room of the largest request.
 const UNCOUNTED_BYTES: u64 = 100 * MIB;
+/// What the kernel holds for a connection that has stalled in one direction, with the usual buffers.
+const STALLED_CONNECTION_BYTES: u64 = 200 << 10;
+/// So many connections are taken under any limit.
+const LEAST_CONNECTIONS: u64 = 100;
 /// The default of the key, and the least that is derived from a limit with room for it.
 const USUAL_BUDGET_BYTES: u64 = 96 * MIB;
 /// The most that is derived. It holds a second of requests at 2 GB/s.
@@ -111,8 +115,8 @@ impl Sizing {
         }
     }
 
-    /// Tells if the budget, the state and the largest request do not fit the limit together.
-    pub(super) fn warning(&self, limits: &Limits) -> Option<String> {
+    /// Tells if the budget and the state do not fit the limit together.
+    pub(super) fn warning(&self) -> Option<String> {
         let limit = self.limit.as_ref()?;
         if limit.bytes < LEAST_LIMIT_BYTES {
             return Some(format!(
@@ -122,7 +126,7 @@ impl Sizing {
             ));
         }
         let limit = limit.bytes;
-        let (budget, request) = (self.budget_bytes, limits.max_request_bytes as u64);
+        let budget = self.budget_bytes;
         let left = limit.saturating_sub(budget.saturating_add(self.remote_bytes));
         let limit_mib = limit / MIB;
         if left < 2 * MIB && self.remote_bytes > 0 {
@@ -137,22 +141,30 @@ impl Sizing {
             ));
         }
         let state = self.least_state_bytes();
-        if self.is_state_set && state > left {
-            return Some(format!(
+        (self.is_state_set && state > left).then(|| {
+            format!(
                 "{STATE_LIMIT_KEY}={} does not fit beside the budget in the memory limit of {limit_mib} MiB, so clients can have the kernel kill this server: set it to {} or less, or raise the limit",
                 self.state_bytes,
                 left / STATE_FACTOR
-            ));
-        }
-        // A smaller limit gives the state less, so that a request of some batches still fits.
-        let room = left.saturating_sub(state).max(left / 4) / 2 / MIB * MIB;
-        (request > room).then(|| {
-            format!(
-                "the largest request, {} MiB, does not fit the memory limit of {limit_mib} MiB, so one client can have the kernel kill this server: set {REQUEST}={room} or less, or raise the limit to {} MiB",
-                request.div_ceil(MIB),
-                self.limit_for(request).div_ceil(MIB)
             )
         })
+    }
+
+    /// What the limit leaves for one request, and for the buffers of sockets.
+    pub(super) fn room(&self) -> Room {
+        let limit = self.limit.as_ref().map_or(u64::MAX, |it| it.bytes);
+        let left = limit.saturating_sub(self.budget_bytes.saturating_add(self.remote_bytes));
+        // A smaller limit gives the state less, so that a request of some batches still fits.
+        let request = left.saturating_sub(self.least_state_bytes()).max(left / 4) / 2;
+        let connections = left.saturating_sub(self.state_bytes as u64) / STALLED_CONNECTION_BYTES;
+        let connections = self
+            .limit
+            .as_ref()
+            .map_or(u64::MAX, |_| connections.max(LEAST_CONNECTIONS));
+        Room {
+            request_bytes: request.try_into().unwrap_or(usize::MAX),
+            connections: connections.try_into().unwrap_or(usize::MAX),
+        }
     }
 
     /// The memory that the state needs whatever the largest request is.
@@ -163,19 +175,6 @@ impl Sizing {
             USUAL_STATE_BYTES
         };
         bytes.saturating_mul(STATE_FACTOR)
-    }
-
-    /// The smallest limit that has room for such a request. A derived budget grows with it.
-    fn limit_for(&self, request_bytes: u64) -> u64 {
-        let on_top = 2 * request_bytes + self.remote_bytes + self.least_state_bytes();
-        let derived = on_top.div_ceil(LIMIT_SHARE - 1);
-        let derived = derived.clamp(USUAL_BUDGET_BYTES, MOST_BUDGET_BYTES);
-        on_top
-            + if self.budget_origin.is_some() {
-                self.budget_bytes
-            } else {
-                derived
-            }
     }
 }
 
@@ -325,29 +324,23 @@ mod tests {
     }
 
     #[test]
-    fn what_a_warning_advises_ends_it() {
-        let warnings = |limit, variables: &[_]| under(limit, variables).unwrap().warnings.concat();
-        let advice = "set socket.request.max.bytes=33554432 or less, or raise the limit to 395 MiB";
-        assert!(warnings(256, &[]).ends_with(advice));
-        let request = |bytes| [("KAFKA_SOCKET_REQUEST_MAX_BYTES", bytes)];
-        assert_eq!(
-            warnings(256, &request("33554432")) + &warnings(395, &[]),
-            ""
-        );
-        assert!(warnings(927, &request("314572800")).ends_with("the limit to 928 MiB"));
-        assert_eq!(warnings(928, &request("314572800")), "");
-        assert!(warnings(256, &[("CHRONIK_MEMORY_BYTES", "300000000")]).contains("no room"));
+    fn requests_and_connections_get_what_the_limit_leaves() {
+        for (limit, expected) in [(256, (32, 665)), (395, (100, 1_270)), (1024, (336, 2_478))] {
+            let config = under(limit, &[]).unwrap();
+            let room = config.limits.room;
+            assert_eq!((room.request_bytes >> 20, room.connections), expected);
+            assert_eq!(config.warnings.concat(), "");
+        }
+        assert_eq!(under(0, &[]).unwrap().limits.room.connections, usize::MAX);
+        let large = under(256, &[("CHRONIK_MEMORY_BYTES", "300000000")]).unwrap();
+        assert!(large.warnings.concat().contains("no room"));
     }
 
     #[test]
     fn the_memory_of_a_bucket_counts_towards_the_limit() {
         let config = |limit| under(limit, &[("CHRONIK_REMOTE_URL", "/bucket")]).unwrap();
-        assert!(
-            config(395)
-                .warnings
-                .concat()
-                .ends_with("raise the limit to 480 MiB")
-        );
+        let request_mib = |limit| config(limit).limits.room.request_bytes >> 20;
+        assert_eq!([395, 480].map(request_mib), [68, 100]);
         assert_eq!(config(480).warnings.concat(), "");
         assert!(
             config(128)

@@ -461,3 +461,36 @@ fn our_sample_is_what_the_generated_decoder_reads() {
         );
     }
 }
+
+#[test]
+fn a_request_loses_the_records_of_oversized_batches_however_it_arrives() {
+    let frame = |version, records: &Bytes| {
+        let mut request = sample(version);
+        request.topic_data[0].partition_data[1].records = Some(records.clone());
+        request.topic_data[2].partition_data[0].records = Some(records.clone());
+        let header = RequestHeader {
+            api_key: ApiKey::Produce.code(),
+            api_version: version,
+            correlation_id: 7,
+            client_id: Some("client"),
+        };
+        let mut frame = BytesMut::new();
+        header.write(&mut frame);
+        crate::messages::Encodable::encode(&request, &mut frame, version).unwrap();
+        frame
+    };
+    let records = Bytes::from_iter((0..=255).cycle().take(20_000));
+    let stub = records.slice(..chronik_model::batch::HEADER_BYTES);
+    for version in 3..=MAX_VERSION {
+        for (most_bytes, expected) in [(19_999, &stub), (20_000, &records)] {
+            for piece in [1, 50, 7_000, 100_000] {
+                let (mut batches, mut kept) = (OversizedBatches::new(most_bytes), BytesMut::new());
+                for bytes in frame(version, &records).chunks(piece) {
+                    kept.extend_from_slice(bytes);
+                    batches.trim(&mut kept);
+                }
+                assert!(kept == frame(version, expected), "v{version}, {piece}");
+            }
+        }
+    }
+}

@@ -46,7 +46,12 @@ impl EventLoop {
             let entered = if Some(client.listener) == self.config.broker_listener {
                 self.hub.connections.enter_broker(most)
             } else {
-                (self.hub.connections).enter(&client.host, 1, most, &view.broker.network)
+                (self.hub.connections).enter(
+                    &client.host,
+                    1,
+                    most,
+                    &self.config.room.applied_to(view.broker.network),
+                )
             };
             let pass = match entered {
                 Ok(pass) => pass,
@@ -91,7 +96,8 @@ impl EventLoop {
         let Some(view) = self.hub.view() else { return };
         let most = self.config.max_connections;
         // Both of its ends are files of this process.
-        match (self.hub.connections).enter(&client.host, 2, most, &view.broker.network) {
+        let network = self.config.room.applied_to(view.broker.network);
+        match (self.hub.connections).enter(&client.host, 2, most, &network) {
             Ok(pass) => {
                 _ = self.serve(
                     now,

@@ -24,6 +24,8 @@ pub(super) const MAX_STREAM_OUTPUT_BYTES: usize = 16 << 20;
 
 /// Of a request that has not begun, no more is read while others stand in line for memory.
 const FIRST_BYTES: usize = 8 << 10;
+/// One read of a large request. An oversized batch takes no more memory than that.
+const MOST_READ_BYTES: usize = 4 << 20;
 
 /// Two records of TLS: one that is decrypted, and the beginning of the next.
 const TLS_BUFFERED_BYTES: u64 = 32 << 10;
@@ -134,7 +136,7 @@ impl Connection {
         if self.tls.is_some() {
             return self.read_encrypted(scratch, is_wanted);
         }
-        let wanted = self.reader.wanted();
+        let wanted = self.reader.wanted().min(MOST_READ_BYTES);
         if let Some(buffer) = self.reader.partial_buffer() {
             return Ok(Chunk {
                 bytes: receive(&self.stream, buffer, wanted)?,
@@ -156,7 +158,10 @@ impl Connection {
 
     fn read_encrypted(&mut self, scratch: &mut BytesMut, is_wanted: bool) -> io::Result<Chunk> {
         let tls = self.tls.as_mut().expect("the caller has looked");
-        let (wanted, spare) = (self.reader.wanted(), scratch.spare_capacity_mut().len());
+        let (wanted, spare) = (
+            self.reader.wanted().min(MOST_READ_BYTES),
+            scratch.spare_capacity_mut().len(),
+        );
         let (buffer, room, is_own) = match self.reader.partial_buffer() {
             Some(buffer) => (buffer, wanted, true),
             None if is_wanted => (scratch, spare.min(FIRST_BYTES), false),
@@ -185,6 +190,11 @@ impl Connection {
     /// What has the part of a request that was read.
     pub(super) const fn reader(&self) -> &FrameReader {
         &self.reader
+    }
+
+    /// See [`FrameReader::restrain`].
+    pub(super) fn restrain(&mut self, most_batch_bytes: usize, most_bytes: usize) {
+        self.reader.restrain(most_batch_bytes, most_bytes);
     }
 
     /// Whether so many bytes wait to be read. With TLS some may have left the socket already, so it is a guess.

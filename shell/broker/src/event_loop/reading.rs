@@ -11,6 +11,10 @@ use super::{EventLoop, READ_BYTES, SCRATCH_BYTES, connection, requests};
 
 /// Reads of one connection in one turn, so that others get theirs.
 const READS_PER_TURN: usize = 8;
+/// A request of this size is read whole under any memory limit.
+const HARMLESS_REQUEST_BYTES: usize = 16 << 20;
+/// So is the largest batch that a topic takes, with this much around it.
+const ENVELOPE_BYTES: usize = 1 << 20;
 
 impl EventLoop {
     pub(super) fn read_the_unread(&mut self, now: Now) {
@@ -89,6 +93,9 @@ impl EventLoop {
         }
         let connection = self.connection(id);
         let has_own_memory = connection.is_some_and(|it| it.bytes_of_partial_request() > 0);
+        if has_own_memory {
+            self.restrain(id);
+        }
         let received = self.receive_into(now, id, &mut scratch);
         scratch.clear();
         self.scratch = scratch;
@@ -97,6 +104,24 @@ impl EventLoop {
             self.hand_over(now);
         }
         received
+    }
+
+    /// Keeps of a very large request only what a topic could take, and what the memory limit has room for.
+    fn restrain(&mut self, id: ConnectionId) {
+        let reader = self.connection(id).map(|it| it.reader());
+        if !reader
+            .is_some_and(|it| it.frame_bytes() > HARMLESS_REQUEST_BYTES && it.is_unrestrained())
+        {
+            return;
+        }
+        let Some(view) = self.hub.view() else { return };
+        let of_topics = view.topics.values().map(|it| it.max_message_bytes);
+        let most_batch_bytes = of_topics.max().unwrap_or(0);
+        let least = HARMLESS_REQUEST_BYTES.max(most_batch_bytes + ENVELOPE_BYTES);
+        let most_bytes = self.config.room.request_bytes.max(least);
+        if let Some(connection) = self.connection(id) {
+            connection.restrain(most_batch_bytes, most_bytes);
+        }
     }
 
     fn receive_into(&mut self, now: Now, id: ConnectionId, scratch: &mut BytesMut) -> Received {

@@ -353,6 +353,7 @@ fn start_loops(
             broker_listener: server.broker_listener(),
             max_frame_bytes: u32::try_from(view.max_request_bytes()).unwrap_or(u32::MAX),
             max_connections: parts.connections.saturating_mul(counters.len()),
+            room: server.limits.room,
             data_dir: server.data_dir.clone(),
             idle: network
                 .connections_max_idle_ms
