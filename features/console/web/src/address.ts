@@ -23,6 +23,8 @@ export function usePath(): string[] {
   }
 }
 
+export const currentPath = () => path(location.hash);
+
 export const parameters = () => new URLSearchParams(location.hash.slice(path(location.hash).length));
 
 /** Replaces the query. The browser's Back still leads to the page before. */

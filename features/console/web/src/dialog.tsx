@@ -14,7 +14,7 @@ interface Props<P> {
   title: string;
   /** The words on the button that makes the change. */
   verb: string;
-  /** With this, the first click only shows what would happen. Any input discards that. */
+  /** With this, the form only shows what would happen, and another button makes the change. Any input discards the preview. */
   preview?: {
     verb?: string;
     ask: (values: Values) => Promise<P>;
@@ -22,8 +22,8 @@ interface Props<P> {
     /** Whether it has found that the change can not be made. */
     refuses?: (preview: P) => boolean;
   };
-  /** Makes the change, and returns a sentence about it with the answer. */
-  submit: (values: Values) => Promise<[string, Done]>;
+  /** Makes the change, and returns a sentence about it with the answer. It gets the preview that the person has seen. */
+  submit: (values: Values, preview?: P) => Promise<[string, Done]>;
   isDangerous?: boolean | ((preview: P) => boolean);
   isDisabled?: boolean;
   isWide?: boolean;
@@ -33,15 +33,18 @@ interface Props<P> {
 
 export function Dialog<P extends Done>(props: Props<P>) {
   const dialog = useRef<HTMLDialogElement>(null);
-  const edits = useRef(0);
+  const [shown, edits] = [useRef<HTMLDivElement>(null), useRef(0)];
   const [id, { tell }] = [useId(), useContext(Shell)];
   const [preview, setPreview] = useState<P>();
   const [problem, setProblem] = useState("");
   const [isBusy, setBusy] = useState(false);
   useLayoutEffect(() => dialog.current?.showModal(), []);
-  const previews = props.preview && (!preview || props.preview.refuses?.(preview));
+  // Enter does nothing there, so a key that is pressed twice, or held, confirms nothing.
+  useLayoutEffect(() => void (preview && shown.current?.focus()), [preview]);
+  const isPreviewed = !!preview && !props.preview?.refuses?.(preview);
 
-  async function submit(form: HTMLFormElement) {
+  async function submit(form: HTMLFormElement, previews: boolean) {
+    if (isBusy || props.isDisabled) return;
     const data = new FormData(form);
     const values: Values = (name) => String(data.get(name) ?? "");
     const editsBefore = edits.current;
@@ -52,7 +55,7 @@ export function Dialog<P extends Done>(props: Props<P>) {
         const answer = await props.preview!.ask(values);
         if (edits.current === editsBefore) setPreview(answer);
       } else {
-        const [text, done] = await props.submit(values);
+        const [text, done] = await props.submit(values, preview);
         tell(text, done.command, done.warnings);
         dialog.current?.close();
       }
@@ -66,7 +69,8 @@ export function Dialog<P extends Done>(props: Props<P>) {
   }
 
   const { isDangerous } = props;
-  const warns = typeof isDangerous === "function" ? preview && !previews && isDangerous(preview) : isDangerous;
+  const warns = typeof isDangerous === "function" ? isPreviewed && isDangerous(preview) : isDangerous;
+  const look = { class: warns ? "danger" : "primary", "aria-disabled": isBusy || props.isDisabled };
   return (
     <dialog ref={dialog} class={props.isWide ? "wide" : undefined} aria-labelledby={id} onClose={props.onClose}>
       <form
@@ -76,12 +80,18 @@ export function Dialog<P extends Done>(props: Props<P>) {
         }}
         onSubmit={(event) => {
           event.preventDefault();
-          if (!isBusy && !props.isDisabled) void submit(event.currentTarget);
+          void submit(event.currentTarget, !!props.preview);
+        }}
+        // The second click of a double click is meant for the button that was there before.
+        onClickCapture={(event) => {
+          if (event.detail < 2 || !(event.target as Element).closest("button")) return;
+          event.preventDefault();
+          event.stopPropagation();
         }}
       >
         <h2 id={id}>{props.title}</h2>
         {props.children}
-        <div aria-live="polite" class="stack">
+        <div ref={shown} tabIndex={-1} aria-live="polite" class="stack preview">
           {preview && props.preview?.show(preview)}
           {preview && <CommandLine text={preview.command} />}
         </div>
@@ -90,9 +100,15 @@ export function Dialog<P extends Done>(props: Props<P>) {
           <button type="button" onClick={() => dialog.current?.close()}>
             Cancel
           </button>
-          <button class={warns ? "danger" : "primary"} aria-disabled={isBusy || props.isDisabled}>
-            {previews ? (props.preview?.verb ?? "Preview") : props.verb}
-          </button>
+          {isPreviewed ? (
+            <button key="confirm" type="button" {...look} onClick={(event) => void submit(event.currentTarget.form!, false)}>
+              {props.verb}
+            </button>
+          ) : (
+            <button key="submit" {...look}>
+              {props.preview ? (props.preview.verb ?? "Preview") : props.verb}
+            </button>
+          )}
         </div>
       </form>
     </dialog>
@@ -155,13 +171,21 @@ export const isRisky = (forecast: Forecast) => forecast.loses_records || !!forec
 
 export const optionalNumber = (text: string) => (text === "" ? undefined : Number(text));
 
-/** Lines of KEY=VALUE. */
-export function assignments(text: string): Record<string, string> {
+/** Lines of NAME=VALUE, in their order. */
+export function pairs(text: string) {
   const lines = text.split(/\r?\n/).filter((line) => line.trim());
   const pair = (line: string) => {
     const at = line.indexOf("=");
     if (at < 1) throw new Problem(400, `the line "${line}" is not of the form name=value`);
-    return [line.slice(0, at).trim(), line.slice(at + 1)];
+    return { name: line.slice(0, at).trim(), value: line.slice(at + 1) };
   };
-  return Object.fromEntries(lines.map(pair));
+  return lines.map(pair);
+}
+
+/** The same where a name has one value. */
+export function assignments(text: string): Record<string, string> {
+  const all = pairs(text);
+  const twice = all.find((one, at) => all.findIndex((it) => it.name === one.name) < at);
+  if (twice) throw new Problem(400, `there are two lines for ${twice.name}: keep one`);
+  return Object.fromEntries(all.map((it) => [it.name, it.value]));
 }

@@ -1,8 +1,8 @@
 // The shell: navigation, the login, and what is said of the connection.
 
 import { render } from "preact";
-import { useEffect, useState } from "preact/hooks";
-import { usePath } from "./address";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { currentPath, usePath } from "./address";
 import { call, login, NO_ANSWER, type Polled, type Problem, steps, usePoll } from "./api";
 import { clock, sentence, ZONE } from "./format";
 import { Acls } from "./pages/acls";
@@ -55,7 +55,17 @@ function App() {
   const [refusal, setRefusal] = useState<Problem>();
   const [user, setUser] = useState("");
   const [told, setTold] = useState<[string, string?, string[]?]>();
-  login.onRefused = setRefusal;
+  login.onRefused = (problem) => {
+    setRefusal(problem);
+    setTold(undefined);
+  };
+  // A message belongs to the page that is shown when it comes. A change may lead to another page first.
+  const toldAt = useRef("");
+  const tell = (...words: [string, string?, string[]?]) => {
+    toldAt.current = currentPath();
+    setTold(words);
+  };
+  useLayoutEffect(() => void (toldAt.current !== currentPath() && setTold(undefined)), [currentPath()]);
   // Any other failure comes again on the page, which has the place for it.
   useEffect(() => void call<Session>("GET", "session").then(setSession, () => {}), [user]);
   const [tone, word] = status.problem ? (["bad", "No answer"] as const) : status.data ? health(status.data) : [];
@@ -66,7 +76,7 @@ function App() {
   }
 
   return (
-    <Shell.Provider value={{ session, tell: (...words) => setTold(words) }}>
+    <Shell.Provider value={{ session, tell }}>
       <header>
         <button class="skip" onClick={() => document.querySelector("h1")?.focus()}>
           Skip to the page
@@ -75,7 +85,7 @@ function App() {
           <img src="console/icon.svg" alt="" width="28" height="28" /> Chronik
           <span role="status">{tone && <Badge tone={tone}>{word}</Badge>}</span>
         </div>
-        <nav aria-label="Sections" onClick={() => setTold(undefined)}>
+        <nav aria-label="Sections">
           {SECTIONS.map(([section, name, icon]) => (
             <a href={`#/${section}`} aria-current={section === path[0] ? "page" : undefined}>
               <svg viewBox="0 0 20 20" aria-hidden="true">
@@ -97,7 +107,7 @@ function App() {
         {status.problem?.status === NO_ANSWER && <Gone status={status} />}
         {refusal ? <Login refusal={refusal} onDone={enter} /> : <Content path={path} status={status} />}
         <div role="status">
-          {told && (
+          {told && !refusal && (
             <div class="toast">
               <div class="stack">
                 {told[0]}
