@@ -61,20 +61,16 @@ def statuses(api: Api, headers: dict[str, str] | None = None) -> list[int]:
 def test_every_route_answers_as_described_and_names_its_command(server: ChronikBroker):
     api, group = Api(server), "-a b/c"
     api.ask("POST", "topics", {"topic": "-t", "partitions": 2, "config": {"retention.ms": "-1"}})
-    written = api.ask(
-        "POST", "topics/-t/records", {"key": "--acks=0", "value": "it's -p 0", "partition": 1, "headers": {"h": "x=y"}}
-    )
+    headers = [{"name": "h", "value": "x=y"}]
+    record = {"key": "--acks=0", "value": "it's -p 0", "partition": 1, "headers": headers}
+    written = api.ask("POST", "topics/-t/records", record)
     words = shlex.split(written["command"])
     subprocess.run([server_binary(), words[1], "-X", server.bootstrap, *words[2:]], check=True, timeout=PATIENCE_S)
     found = api.ask("POST", "topics/-t/search", {"limit": 1})
     rest = api.ask("POST", "topics/-t/search", {"next": found["next"]})
     assert (found["reason"], rest["complete"]) == ("page is full", True)
     for record in found["records"] + rest["records"]:
-        assert (record["key"], record["value"], record["headers"]) == (
-            "--acks=0",
-            "it's -p 0",
-            [{"name": "h", "value": "x=y"}],
-        )
+        assert (record["key"], record["value"], record["headers"]) == ("--acks=0", "it's -p 0", headers)
     tail = api.ask("POST", "topics/-t/tail", {"after": [0, 1]})
     assert ([it["offset"] for it in tail["records"]], tail["after"]) == ([1], [0, 2])
 

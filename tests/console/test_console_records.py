@@ -8,14 +8,16 @@ from pathlib import Path
 import pytest
 from playwright.sync_api import expect
 
+from console.browsing import find
 from console.consoles import FROM_NETWORK, PATIENCE_S, Api, write
 from console.test_console_access import ANN, api_of
 from security.acls import AUTHORIZER, Acl, grant
 from security.logins import ADMIN, SHA_256, SHA_512, Session, bootstrap, sasl_listener
 from server.test_records_in_again import EVERY_BYTE, FOR_EVER, HEADERS, ODD, printed, stored
 from support.admin import create_topic
-from support.commands import output_of
-from support.harness import ChronikBroker, server_binary
+from support.commands import command, output_of
+from support.deadline import wait_until
+from support.harness import SMALL_JOURNAL, ChronikBroker, server_binary
 from support.producing import transactional
 
 pytestmark = pytest.mark.chronik_only
@@ -155,3 +157,59 @@ def test_a_time_names_its_zone_so_that_a_command_means_the_same(server: ChronikB
         person.sees(f"Times in {zone}", person.page.get_by_role("banner"))
         assert output_of(server.bootstrap, "consume", topic, "-e", "-f", "value", "--offset", shown) == "0\n"
     person.check_page()
+
+
+def test_headers_keep_their_order_and_may_repeat(server: ChronikBroker, visit, topic: str):
+    create_topic(server.bootstrap, topic)
+    person = visit(server, f"topics/{topic}")
+    person.click("Write a record")
+    person.fill(Value="v", Headers="hop=one\nz=\nhop=two\n7=a=b")
+    person.click("Write")
+    person.sees("Written to")
+    (record,) = Api(server).ask("POST", f"topics/{topic}/search", {})["records"]
+    assert [f"{it['name']}={it['value']}" for it in record["headers"]] == ["hop=one", "z=", "hop=two", "7=a=b"]
+    person.sees("--header=hop=one --header=z= --header=hop=two")
+
+
+def test_a_binary_key_is_found_as_the_list_shows_it(server: ChronikBroker, visit, topic: str):
+    create_topic(server.bootstrap, topic)
+    keys = {b"\xff\x00": "bytes", b"0xff00": "text", b"\xff\x01": "other"}
+    write(server.bootstrap, topic, [{"key": key, "value": value} for key, value in keys.items()])
+    person = visit(server, f"topics/{topic}")
+    person.sees("0xff00bytes")
+    find(person, "By key", Key="0xff00")
+    person.sees("Complete")
+    assert [it.split()[-1] for it in person.records().all_inner_texts()] == ["text", "bytes"]
+
+
+def test_a_search_of_a_partition_that_is_not_there_is_refused(server: ChronikBroker, topic: str):
+    create_topic(server.bootstrap, topic, 3)
+    search = lambda query, status: Api(server).ask("POST", f"topics/{topic}/search", {"query": query}, status)
+    assert search("_partition:7 _offset:>=0", 400)["detail"] == "there is no partition 7: the last is 2"
+    assert search("_partition:2 OR _partition:7", 200)["complete"]
+    assert "no partition 3" in command(server.bootstrap, "search", topic, "_partition:3", status=2).stderr
+
+
+def test_a_copy_keeps_its_partition_only_in_a_topic_of_the_same_size(server: ChronikBroker, topic: str):
+    for name, partitions in ((topic, 9), (f"{topic}-same", 9), (f"{topic}-small", 1)):
+        create_topic(server.bootstrap, name, partitions)
+    write(server.bootstrap, topic, [{"key": "k", "partition": it} for it in (7, 8)])
+    resend = lambda index, to: Api(server).ask(
+        "POST", f"topics/{topic}/record/resend?partition={index}&offset=0", {"to": f"{topic}-{to}"}
+    )
+    assert [resend(*it)["partition"] for it in ((7, "same"), (8, "same"), (8, "small"))] == [7, 8, 0]
+
+
+def test_a_mirrored_topic_refuses_a_record_without_a_wait(server: ChronikBroker, start_broker, topic: str):
+    here = start_broker(SMALL_JOURNAL)
+    create_topic(server.bootstrap, topic)
+    output_of(here.bootstrap, "mirror", "create", "old", "--from", server.bootstrap, "--topic", topic)
+    api = Api(here)
+    wait_until("the mirrored topic", PATIENCE_S, lambda: api.get("topics?mirror=old")["total"])
+    api.ask("POST", "topics", {"topic": "own"})
+    api.ask("POST", "topics/own/records", {"value": "v"})
+    for path, body in [
+        (f"topics/{topic}/records", {"value": "v"}),
+        ("topics/own/record/resend?partition=0&offset=0", {"to": topic}),
+    ]:
+        assert "once it is promoted" in api.ask("POST", path, body, 409)["detail"]

@@ -172,6 +172,7 @@ impl SearchArgs {
         if topics.is_empty() {
             return Err(missing(list));
         }
+        query.check_partitions(&topics).map_err(usage)?;
         let order = match self.oldest_first {
             true => Order::OldestFirst,
             false => Order::NewestFirst,

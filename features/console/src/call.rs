@@ -97,17 +97,20 @@ impl Input {
         list.map_or(&[], Vec::as_slice)
     }
 
-    /// A map of texts as `KEY=VALUE`.
+    /// A map of texts, or a list of objects with `name` and `value`, as `KEY=VALUE`.
     pub(crate) fn assignments(&self, name: &str) -> Result<Vec<String>, Problem> {
         let table = self.0.get(name).and_then(Value::as_object);
-        let assignment = |(key, value): (&String, &Value)| match key.contains('=') {
+        let mapped = table.into_iter().flatten().map(|it| (it.0.as_str(), it.1));
+        let listed = self.list(name).iter();
+        let listed = listed.filter_map(|it| Some((it.get("name")?.as_str()?, it.get("value")?)));
+        let assignment = |(key, value): (&str, &Value)| match key.contains('=') {
             true => Err(Problem::new(
                 400,
                 format!("a name in {name} has an equals sign"),
             )),
             false => Ok(format!("{key}={}", value.as_str().unwrap_or_default())),
         };
-        table.into_iter().flatten().map(assignment).collect()
+        mapped.chain(listed).map(assignment).collect()
     }
 
     /// The same as pairs. `option` is their name in the command.
@@ -158,6 +161,15 @@ impl Call<'_> {
         match self.client.topic(&name, IfMissing::Fail) {
             Err(error @ ClientError::Refused { .. }) if error.code().is_none() => Err(gone(&name)),
             found => Ok(found?),
+        }
+    }
+
+    /// The same for a topic that is to get records. A writer would create a missing one, and wait for a closed one.
+    pub(crate) fn target(&mut self, field: &str) -> Result<Topic, Problem> {
+        let topic = self.topic_under(field)?;
+        match self.console.why_closed(&topic.name) {
+            Some(why) => Err(Problem::new(409, format!("{} {why}", topic.name))),
+            None => Ok(topic),
         }
     }
 }

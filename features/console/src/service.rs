@@ -130,6 +130,16 @@ impl Console {
         topic.mirrored.clone().filter(|_| topic.is_mirrored())
     }
 
+    /// Why a topic takes no records until an operator acts. Producers are told to try again.
+    pub(crate) fn why_closed(&self, topic: &TopicName) -> Option<&'static str> {
+        let view = self.node.view()?;
+        let topic = view.image.topic_by_name(topic.as_str())?;
+        match topic.is_mirrored() {
+            true => Some("is mirrored from another cluster, and takes records once it is promoted"),
+            false => (topic.is_fenced).then_some("has moved to another cluster: write there"),
+        }
+    }
+
     /// The committed heads of a topic's partitions; `None` unless it is tiered. Nobody's rights are checked.
     pub(crate) fn heads(&self, topic: &TopicName) -> Option<Vec<Head>> {
         let view = self.node.view()?;

@@ -71,7 +71,7 @@ fn redrive(call: &mut Call<'_>) -> Result<Value, Problem> {
     let redrive = Redrive {
         group: call.input.text("group").to_owned(),
         from: None,
-        to: call.topic_under("to")?.name,
+        to: call.target("to")?.name,
         from_beginning: false,
         key: None,
         since_ms: None,

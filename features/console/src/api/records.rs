@@ -5,9 +5,7 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use chronik_client::shape::Field;
-use chronik_client::shape::Shape::{
-    Flag, Integer, List, LongText, Object, OrNull, Table, Text, Word,
-};
+use chronik_client::shape::Shape::{Flag, Integer, List, LongText, Object, OrNull, Text, Word};
 use chronik_client::{
     Client, NewRecord, WriteOptions, Writer, now_ms, parse_partition, record_json,
 };
@@ -56,6 +54,10 @@ const VALUE: &[Field] = fields! {
     may "value_hex": Text, "If it is not.";
     may "value_bytes": Integer, "Its whole size, if it was cut after 16 KiB.";
 };
+const HEADER: &[Field] = fields! {
+    has "name": Text, "Without an equals sign.";
+    has "value": LongText, "Its text.";
+};
 const FOUND: &[Field] = fields! {
     has "records": List(&Object(&[RECORD, VALUE, DECODED])), "Committed records that match.";
     has "complete": Flag, "Whether the search has reached its end. Without notes, these and those of earlier pages are all.";
@@ -89,7 +91,7 @@ pub(crate) const WRITE: Route = Route {
     body: fields! {
         has "value": LongText, "Its value.";
         may "key": LongText, "Its key.";
-        may "headers": Table(&LongText), "Its headers.";
+        may "headers": List(&Object(&[HEADER])), "Its headers, in their order. A name may repeat.";
         may "partition": Integer, "Without it the key's hash decides.";
         may "schema": Text, "The value is JSON, to be written with this schema: latest or a version of the subject TOPIC-value, or id:NUMBER.";
         may "message": Text, "Its Protobuf message, unless it is the first.";
@@ -146,8 +148,7 @@ pub(crate) const TAIL: Route = Route {
 };
 
 fn write(call: &mut Call<'_>) -> Result<Value, Problem> {
-    // The writer would create a topic that is missing.
-    let topic = call.topic()?;
+    let topic = call.target("topic")?;
     let input = &call.input;
     let command = Command::new("produce")
         .option("key", input.word("key"))
@@ -271,6 +272,7 @@ pub(super) fn begin(words: &str, order: Order, topics: &[Topic]) -> Result<Curso
         now_ms: now_ms(),
     };
     let (query, hints) = syntax.parse(words).map_err(wrong)?;
+    query.check_partitions(topics).map_err(wrong)?;
     Ok(Cursor::new(query, order, topics).with_hints(hints))
 }
 

@@ -53,7 +53,7 @@ pub(crate) const RESEND: Route = Route {
     query: &[PLACE],
     body: fields! {
         has "to": Text, "The topic that gets the copy. It has to exist.";
-        may "keep_partition": Flag, "Write to the partition of the same number. Without it the key's hash decides.";
+        may "keep_partition": Flag, "Write to the partition of the same number, or else by the key's hash. Without it, the partition is kept if both topics have as many.";
         may "new_timestamp": Flag, "Give the copy the present time.";
     },
     answer: &[
@@ -73,11 +73,14 @@ fn get(call: &mut Call<'_>) -> Result<Value, Problem> {
 }
 
 fn resend(call: &mut Call<'_>) -> Result<Value, Problem> {
-    // The writer would create a topic that is missing.
-    let to = call.topic_under("to")?.name;
+    let (from, to) = (call.topic()?, call.target("to")?);
     let (hit, _) = find(call)?;
-    let [keeps_partition, is_new] =
-        ["keep_partition", "new_timestamp"].map(|it| call.input.flag(it));
+    // Clients hash a key in different ways, so its partition is known only in a topic of the same size.
+    let keeps_partition = match call.input.word("keep_partition") {
+        Some(_) => call.input.flag("keep_partition"),
+        None => from.partitions.len() == to.partitions.len(),
+    };
+    let (to, is_new) = (to.name, call.input.flag("new_timestamp"));
     let produce = Command::new("produce --format=json")
         .flag("keep-partitions", keeps_partition)
         .flag("new-timestamps", is_new)

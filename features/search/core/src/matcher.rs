@@ -50,6 +50,8 @@ struct Probe {
     field: Field,
     test: Test,
     phrase: Vec<String>,
+    /// See [`Field::bytes_in_hex`].
+    spelled: Option<Vec<u8>>,
     obstacles: Obstacles,
     /// Is found in the raw bytes of every value that passes, unless they hide ASCII. Most values are neither parsed nor
     /// split into words.
@@ -226,6 +228,7 @@ impl Probe {
             test: test.clone(),
             needle: has_needle.then(|| needle(sought)).flatten(),
             phrase,
+            spelled: field.bytes_in_hex(test),
             obstacles: Obstacles::of_clause(field, test),
         })
     }
@@ -321,7 +324,9 @@ impl Probe {
             }
             (Test::Phrase(_), Leaf::Text(bytes)) => has_phrase(bytes, &self.phrase, false),
             (Test::PhrasePrefix(_), Leaf::Text(bytes)) => has_phrase(bytes, &self.phrase, true),
-            (Test::Equals(text), Leaf::Text(bytes)) => bytes == text.as_bytes(),
+            (Test::Equals(text), Leaf::Text(bytes)) => {
+                bytes == text.as_bytes() || self.spelled.as_deref() == Some(bytes)
+            }
             (Test::StartsWith(text), Leaf::Text(bytes)) => bytes.starts_with(text.as_bytes()),
             (Test::Between(lower, upper), _) => {
                 is_inside(leaf, lower, Ordering::Greater) && is_inside(leaf, upper, Ordering::Less)

@@ -4,6 +4,8 @@ use std::ops::{Bound, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
 
+use crate::logs::Topic;
+
 /// Most clauses of a query.
 pub(crate) const MAX_CLAUSES: usize = 1_024;
 /// Most levels of brackets or of `bool` in each other.
@@ -116,11 +118,38 @@ impl QueryError {
     }
 }
 
+impl Field {
+    /// The bytes that a test also finds in a key or a header: those that its text spells as `0x00ff`.
+    pub(crate) fn bytes_in_hex(&self, test: &Test) -> Option<Vec<u8>> {
+        let (Self::Key | Self::Header(_), Test::Equals(text)) = (self, test) else {
+            return None;
+        };
+        let digits = text.strip_prefix("0x").filter(|it| !it.is_empty())?;
+        let digit = |it: Option<&u8>| char::from(*it?).to_digit(16);
+        let byte = |it: &[u8]| u8::try_from(16 * digit(it.first())? + digit(it.get(1))?).ok();
+        digits.as_bytes().chunks(2).map(byte).collect()
+    }
+}
+
 impl Query {
     /// The records with a timestamp in this range of milliseconds since 1970.
     #[must_use]
     pub const fn during(ms: RangeInclusive<i64>) -> Self {
         Self::Is(Clause::Within(Position::Timestamp, ms))
+    }
+
+    /// # Errors
+    /// It asks only for partitions that none of these topics has. To find no record would hide that slip.
+    pub fn check_partitions(&self, topics: &[Topic]) -> Result<(), QueryError> {
+        let first = *self.bounds(Position::Partition).start();
+        let most = topics.iter().map(|it| it.partitions).max();
+        match most.filter(|most| usize::try_from(first).is_ok_and(|it| it >= *most)) {
+            Some(most) if first < i64::MAX => Err(QueryError(format!(
+                "there is no partition {first}: the last is {}",
+                most.saturating_sub(1)
+            ))),
+            Some(_) | None => Ok(()),
+        }
     }
 
     pub(crate) const fn has(field: Field, test: Test) -> Self {

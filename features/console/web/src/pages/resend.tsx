@@ -49,7 +49,7 @@ function ResendDialog({ record, onClose }: { record: KafkaRecord; onClose: () =>
       verb="Resend"
       onClose={onClose}
       submit={async (values) => {
-        const body = { to: values("to").trim(), keep_partition: keepsPartition, new_timestamp: !keepsTime };
+        const body = { to: values("to").trim(), keep_partition: keepsPartition ? undefined : false, new_timestamp: !keepsTime };
         const done = await call<Written>("POST", url`topics/${record.topic}/record/resend` + place(record), body);
         return [`Written to partition ${done.partition} of ${done.topic} at offset ${done.base_offset}.`, done];
       }}
@@ -58,7 +58,7 @@ function ResendDialog({ record, onClose }: { record: KafkaRecord; onClose: () =>
       <Field name="To topic">
         <input name="to" defaultValue={record.topic} required autocomplete="off" spellcheck={false} />
       </Field>
-      <Check name={`Keep partition ${record.partition}, whatever the key`} isOn={keepsPartition} onChange={setKeepsPartition} />
+      <Check name={`Keep partition ${record.partition}, if the topic has as many partitions`} isOn={keepsPartition} onChange={setKeepsPartition} />
       <Check name="Keep the timestamp, from which retention counts" isOn={keepsTime} onChange={setKeepsTime} />
     </Dialog>
   );

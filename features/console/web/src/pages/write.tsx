@@ -2,7 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { call, type Polled, url, useRare } from "../api";
-import { assignments, Dialog, Field, optionalNumber } from "../dialog";
+import { Dialog, Field, optionalNumber, pairs } from "../dialog";
 import { language } from "../format";
 import type { Schema, Subject, Written } from "../types";
 
@@ -21,7 +21,7 @@ export function WriteDialog({ name, onClose }: { name: string; onClose: () => vo
         const done = await call<Written>("POST", url`topics/${name}/records`, {
           key,
           value: form("value"),
-          headers: assignments(form("headers")),
+          headers: pairs(form("headers")),
           partition: optionalNumber(form("partition")),
           schema: given("value_schema"),
           message: given("value_message"),

@@ -57,6 +57,7 @@ impl Plan {
             Query::Is(Clause::Has(field, test)) => {
                 let obstacles = Obstacles::of_clause(field, test).terms();
                 let mut any: Vec<_> = obstacles.filter(|_| seeks_doubts).map(Self::Term).collect();
+                any.extend((field.bytes_in_hex(test)).map(|it| Self::Term(terms::of_whole(&it))));
                 let mut terms = needed(field, test);
                 terms.truncate(MAX_CLAUSE_TERMS.min(room.saturating_sub(any.len())));
                 let count = terms.len() + any.len();

@@ -80,6 +80,13 @@ fn keys_headers_and_positions_count_whole() {
 }
 
 #[test]
+fn keys_and_headers_are_found_in_hexadecimal_too() {
+    let found = "_key:0x6b65792d3137 ; _key:0x6B65792D3137 ; _headers.trace:0x61622d3132";
+    let missed = "_key:0x6b6579 ; _key:0x6b65792d313 ; _key:0x ; _key:6b65792d3137";
+    check(Operator::And, ORDER, found, missed);
+}
+
+#[test]
 fn numbers_dates_and_texts_are_compared_as_such() {
     let found = "total:12.5 ; total:12.500 ; total:>9 ; total:[12.5 TO *] ; total:>-1 ; big:9007199254740993 ; \
                  big:>9007199254740992 ; price:<10 ; at:<2026-12-24T08:00Z ; at:>now-3h ; status:[T TO U}";
