@@ -9,6 +9,7 @@ mod reset;
 mod shared;
 mod streams;
 mod waiting;
+mod words;
 
 use chronik_client::{Client, ClientError, ClientResult, OrRefused, call_coordinator, described};
 use chronik_client_core::Target;
@@ -27,6 +28,7 @@ pub use reset::{Move, ResetTo, TopicSelection, reset, reset_each, reset_shared};
 pub use shared::{Records, Stored, Unfinished, has_started};
 pub use streams::Tasks;
 pub use waiting::{BlockingKey, WaitingRecord};
+pub use words::{age, blocked_letters};
 
 described! {
     /// A group in a list. Older brokers do not tell type and state.

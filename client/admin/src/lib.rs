@@ -4,6 +4,7 @@ pub mod acls;
 pub mod clients;
 pub mod configs;
 pub mod features;
+pub mod findings;
 pub mod groups;
 mod known_offsets;
 pub mod own_topics;

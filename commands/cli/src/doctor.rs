@@ -1,14 +1,11 @@
 //! `doctor`: tries every address as a client would, then examines the status.
 
-mod queues;
-mod registry;
-mod settings;
-
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use chronik_admin::findings::beyond_status;
 use chronik_client::{
     BrokerAddress, Client, ClientError, ClientResult, Connection, IfMissing, Login, ask_status,
     calls, name_transactions, now_ms, parse_period_ms, plain,
@@ -130,9 +127,7 @@ fn diagnose(
         let mut client =
             Client::for_brokers(vec![address.clone()], timeout).with_login(login.clone());
         findings.extend(of_status(visit, &mut client));
-        findings.extend(settings::examine(visit.status.as_ref(), &mut client));
-        findings.extend(queues::examine(&mut client));
-        findings.extend(registry::examine(address, &mut client));
+        findings.extend(beyond_status(visit.status.as_ref(), &mut client));
     }
     (findings, best.map(|_| cluster_id.to_owned()))
 }

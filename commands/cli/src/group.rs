@@ -5,7 +5,7 @@ use std::io::Read;
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use chronik_admin::groups::{self, Cancel, Group, Move, Position, Redrive};
+use chronik_admin::groups::{self, Cancel, Group, Move, Position, Redrive, age, blocked_letters};
 use chronik_client::calls::CommittedOffset;
 use chronik_client::{Client, ClientError, ClientResult, now_ms, parse_topic, plain};
 use chronik_model::{PartitionIndex, TopicName, calendar};
@@ -116,17 +116,6 @@ fn read_offsets(path: &Path) -> Result<Vec<CommittedOffset>, String> {
     }
     let text = text::checked(&bytes).map_err(|(line, why)| format!("line {line}: {why}"))?;
     groups::parse_offsets(text)
-}
-
-/// A time for people.
-pub(crate) fn age(ms: i64) -> String {
-    match ms / 1_000 {
-        0 => format!("{ms} ms"),
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7_200 => format!("{} min", seconds / 60),
-        seconds @ ..172_800 => format!("{} h", seconds / 3_600),
-        seconds => format!("{} days", seconds / 86_400),
-    }
 }
 
 fn redrive(args: &RedriveArgs, client: &mut Client) -> ClientResult<Output> {
@@ -265,12 +254,4 @@ fn dead_letter_failure(position: &Position) -> Option<String> {
         "{topic} [{index}] {}",
         blocked_letters(count, &why)
     ))
-}
-
-/// A new leader counts no waiting records before a member fetches, so a count of 0 is left out.
-pub(crate) fn blocked_letters(waiting: u64, why: &str) -> String {
-    match waiting {
-        0 => format!("can not write its dead letters: {why}"),
-        _ => format!("can not write its dead letters ({waiting} wait): {why}"),
-    }
 }

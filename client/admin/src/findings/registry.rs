@@ -1,20 +1,20 @@
 //! What `doctor` finds of the schema registry. A cluster that does not use one has no finding.
 
-use std::time::Duration;
-
 use bytes::Bytes;
-use chronik_admin::{own_topics, topics};
-use chronik_client::{BrokerAddress, Client, Connection, Login};
+use chronik_client::Client;
+use chronik_client_core::Target;
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::registry::{Call, CallAnswer, Field, RegistryRequest};
 use chronik_status::Finding;
 use serde_json::Value;
 
+use crate::{own_topics, topics};
+
 const CHECK: &str = "registry";
 
-pub(super) fn examine(address: &BrokerAddress, client: &mut Client) -> Vec<Finding> {
-    let Some((status, told)) = survey(address, client.login(), client.timeout()) else {
+pub(super) fn examine(client: &mut Client) -> Vec<Finding> {
+    let Some((status, told)) = survey(client) else {
         return Vec::new();
     };
     match status {
@@ -72,14 +72,13 @@ fn of_tiering(client: &mut Client) -> Option<Finding> {
 }
 
 /// `None` from a broker without a registry. Other checks tell of one that does not answer.
-fn survey(address: &BrokerAddress, login: &Login, timeout: Duration) -> Option<(i16, Value)> {
+fn survey(client: &mut Client) -> Option<(i16, Value)> {
     let call = RegistryRequest::Call(Call {
         method: "GET".to_owned(),
         path: "/v1/chronik/survey".to_owned(),
         body: Bytes::new(),
     });
     let request = OwnRequest::<{ ApiKey::Registry.code() }>(call.encode());
-    let mut connection = Connection::open(address, login, timeout).ok()?;
-    let answer = CallAnswer::decode(&connection.call(&request, timeout).ok()?.0).ok()?;
+    let answer = CallAnswer::decode(&client.call(Target::Any, &request).ok()?.0).ok()?;
     Some((answer.status, serde_json::from_slice(&answer.body).ok()?))
 }

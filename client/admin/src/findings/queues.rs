@@ -1,12 +1,11 @@
 //! What `doctor` finds of share groups. A cluster without any has no finding.
 
-use chronik_admin::configs::{self, ConfigEntry, ConfigResource};
-use chronik_admin::groups::{self, Group, Position, Stored};
 use chronik_client::{Client, IfMissing, calls, is_unknown_topic, now_ms};
 use chronik_model::{ErrorCode, TopicName};
 use chronik_status::Finding;
 
-use crate::group::{age, blocked_letters};
+use crate::configs::{self, ConfigEntry, ConfigResource};
+use crate::groups::{self, Group, Position, Stored, age, blocked_letters};
 
 const CHECK: &str = "queues";
 /// Groups that are looked at.
@@ -233,10 +232,10 @@ fn of_oldest(group: &Group, position: &Position, age_ms: i64) -> Finding {
 
 #[cfg(test)]
 mod tests {
-    use chronik_admin::groups::Unfinished;
     use chronik_status::Level::{self, Problem, Warning};
 
     use super::*;
+    use crate::groups::Unfinished;
 
     /// A change of a sound partition; and the level, words of the message and words of the advice.
     type Row = (

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use chronik_admin::configs;
 use chronik_client::Client;
 use chronik_model::NodeId;
 use chronik_status::config::Caution;
 use chronik_status::{ClusterStatus, Finding};
+
+use crate::configs;
 
 const CHECK: &str = "settings";
 

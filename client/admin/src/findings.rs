@@ -1,0 +1,16 @@
+//! The findings of `doctor` that take requests of their own. Those of the status are in [`chronik_status::examine`].
+
+mod queues;
+mod registry;
+mod settings;
+
+use chronik_client::Client;
+use chronik_status::{ClusterStatus, Finding};
+
+/// Those about settings, share groups and the schema registry.
+pub fn beyond_status(status: Option<&ClusterStatus>, client: &mut Client) -> Vec<Finding> {
+    let mut findings = settings::examine(status, client);
+    findings.extend(queues::examine(client));
+    findings.extend(registry::examine(client));
+    findings
+}
