@@ -1,5 +1,6 @@
 """The pages of transactions, mirrors, tiered storage, tables and broker settings, and how partitions are added."""
 
+import json
 import re
 from pathlib import Path
 
@@ -9,7 +10,7 @@ from playwright.sync_api import expect
 from console.consoles import MARKUP, PATIENCE_S, Api, write
 from remote.remotes import TIERED, with_bucket
 from support.admin import create_topic, delete_topic
-from support.commands import output_of
+from support.commands import command, output_of
 from support.harness import SMALL, SMALL_JOURNAL, ChronikBroker
 from support.producing import transactional
 from support.serving import new_cluster
@@ -91,6 +92,7 @@ def test_tiered_topics_and_tables_are_listed(start_broker, visit, tmp_path: Path
     person = visit(server, "tiers")
     expect(person.rows("Tiered topics")).to_have_text([re.compile(r"cold17\.\d+ kB.*\d\dZ")])
     expect(person.rows("Tiered storage")).to_have_count(1)
+    expect(person.rows("Tiered storage")).not_to_contain_text(re.compile(r"\d\d,\d{3} days"))
     person.check_both_widths()
 
     person.follow("Tables")
@@ -106,6 +108,23 @@ def test_tiered_topics_and_tables_are_listed(start_broker, visit, tmp_path: Path
     person.sees("The table of rows is stopped: ")
     person.sees("earlier topic")
     person.check_both_widths()
+
+
+def test_the_overview_has_the_findings_of_doctor(start_broker, visit, tmp_path: Path):
+    server = start_broker(SMALL_JOURNAL | {"chronik.table.url": str(tmp_path / "lake")})
+    create_topic(server.bootstrap, "rows", 1, TABLE)
+    write(server.bootstrap, "rows", ["x"])
+    output_of(server.bootstrap, "topic", "delete", "rows")
+    create_topic(server.bootstrap, "rows", 1, TABLE | {"flush.messages": "100"})
+    person = visit(server)
+    person.sees("earlier topic", person.rows("Findings").first)
+    person.sees("flush.messages", person.rows("Findings").filter(has_text="warningsettings"))
+    for place in (person.page.get_by_role("banner"), person.page.locator(".health")):
+        person.sees("Degraded", place)
+    person.check_both_widths()
+    kinds = lambda all: {(it["level"], it["check"]) for it in all if it["check"] in ("tables", "settings")}
+    told = json.loads(command(server.bootstrap, "doctor", "-o", "json", status=3).stdout)
+    assert kinds(Api(server).get("cluster/findings")["items"]) == kinds(told)
 
 
 def test_a_change_that_weakens_durability_shows_its_warning(server: ChronikBroker, visit, topic: str):

@@ -64,7 +64,7 @@ impl RemoteNodes {
             .column("local_bytes", |it| size(it.status.local_bytes))
             .column("waiting_bytes", |it| size(it.status.waiting_bytes))
             .column("lag", |it| span(it.status.lag_ms))
-            .column("full_in", |it| it.status.full_in_ms.map(span))
+            .column("full_in", |it| it.status.full_in_ms.map(time_left))
             .column("puts", |it| it.status.requests.puts)
             .column("gets", |it| it.status.requests.gets)
             .column("others", |it| {
@@ -79,5 +79,13 @@ impl RemoteNodes {
         lines.extend((!self.findings.is_empty()).then(String::new));
         lines.extend(self.findings.iter().map(crate::doctor::text));
         lines
+    }
+}
+
+/// The growth of a moment says nothing about more than ten years.
+fn time_left(ms: u64) -> String {
+    match ms / 86_400_000 {
+        ..=3_650 => span(ms),
+        _ => ">10y".to_owned(),
     }
 }

@@ -15,6 +15,7 @@ pub(crate) const ROUTES: &[Route] = &[
     cluster::SESSION,
     cluster::STATUS,
     cluster::ACTIVITY,
+    cluster::FINDINGS,
     topics::LIST,
     topics::CREATE,
     topics::DESCRIBE,

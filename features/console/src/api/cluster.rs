@@ -1,13 +1,16 @@
 //! The caller, and the cluster as a whole.
 
+use chronik_admin::findings::beyond_status;
+use chronik_client::name_transactions;
 use chronik_client::shape::Field;
-use chronik_client::shape::Shape::{Any, Flag, Integer, List, Number, Object, Text};
+use chronik_client::shape::Shape::{Any, Flag, Integer, List, Number, Object, Text, Word};
 use chronik_http::{Need, Problem};
+use chronik_status::{ClusterStatus, examine};
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, SILENT, TRAFFIC_NOW};
 use crate::activity::{Reading, STEP_MS, Subject};
-use crate::call::{Call, merged};
+use crate::call::{COMMAND, Call, Command, merged};
 use crate::routes::Route;
 
 /// Growth over fewer steps says nothing about days.
@@ -91,6 +94,31 @@ const DISK: &[Field] = fields! {
     may "days_left": Number, "Until it is full, if the logs grow as in the last hour. Null if they do not, and in the first minute.";
 };
 
+pub(crate) const FINDINGS: Route = Route {
+    id: "findings",
+    method: "GET",
+    path: "/v1/cluster/findings",
+    about: "The findings of doctor, without those about addresses and backups. Needs Describe on the cluster.",
+    need: Need::Look,
+    query: &[fields! {
+        may "only": Word(&["status", "rest"]), "Those that follow from the status, or those about settings, share groups and schemas, which take longer.";
+    }],
+    body: &[],
+    answer: &[
+        COMMAND,
+        fields! {
+            has "items": List(&Object(&[FINDING])), "The findings.";
+        },
+    ],
+    handler: Some(findings),
+};
+const FINDING: &[Field] = fields! {
+    has "level": Word(&["ok", "warning", "problem"]), "A problem affects clients, or will with the next failure.";
+    has "check": Text, "What was looked at.";
+    has "message": Text, "What was seen.";
+    may "advice": Text, "What to do. Null if the level is ok.";
+};
+
 fn session(call: &mut Call<'_>) -> Result<Value, Problem> {
     Ok(json!({
         "no_records": Need::Read.refusal(call.most),
@@ -98,9 +126,26 @@ fn session(call: &mut Call<'_>) -> Result<Value, Problem> {
     }))
 }
 
-fn activity(call: &mut Call<'_>) -> Result<Value, Problem> {
+fn findings(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let (mut status, mut items) = (status(call)?, Vec::new());
+    if call.input.text("only") != "rest" {
+        name_transactions(&mut call.client, &mut status);
+        items.extend(examine(&status));
+    }
+    if call.input.text("only") != "status" {
+        items.extend(beyond_status(Some(&status), &mut call.client));
+    }
+    let command = Command::new("doctor").fields();
+    Ok(merged([json!({ "items": items }), command]))
+}
+
+fn status(call: &mut Call<'_>) -> Result<ClusterStatus, Problem> {
     let status = call.client.status()?;
-    let status = status.ok_or_else(|| Problem::new(502, "the node has made no status"))?;
+    status.ok_or_else(|| Problem::new(502, "the node has made no status"))
+}
+
+fn activity(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let status = status(call)?;
     let figures = Figures::ask(call.console, vec![Subject::Node], true);
     let nodes = status.nodes.iter().filter_map(|node| {
         let vitals = node.report.as_ref()?.vitals;

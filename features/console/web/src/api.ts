@@ -90,8 +90,8 @@ export interface Polled<T> {
   reload: () => void;
 }
 
-/** Without a path nothing is asked. */
-export function usePoll<T>(path: string | undefined, patienceMs = 30_000, pauseMs = REFRESH_MS): Polled<T> {
+/** Without a path nothing is asked. A change of `occasion` ends the pause. */
+export function usePoll<T>(path: string | undefined, patienceMs = 30_000, pauseMs = REFRESH_MS, occasion = ""): Polled<T> {
   const [state, setState] = useState<Omit<Polled<T>, "reload">>({});
   const [round, setRound] = useState(0);
   // The first request does not wait for the page to be painted.
@@ -107,10 +107,10 @@ export function usePoll<T>(path: string | undefined, patienceMs = 30_000, pauseM
           if (!ended.aborted) setState((old) => ([403, 404].includes(problem.status) ? { problem } : { ...old, problem }));
         }
       }, pauseMs),
-    [path, round],
+    [path, round, occasion],
   );
   return { ...state, reload: () => setRound((it) => it + 1) };
 }
 
 /** The same for what hardly changes. */
-export const useRare = <T>(path: string | undefined) => usePoll<T>(path, undefined, RARE_MS);
+export const useRare = <T>(path: string | undefined, occasion?: string) => usePoll<T>(path, undefined, RARE_MS, occasion);

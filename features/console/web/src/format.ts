@@ -28,6 +28,9 @@ export function duration(seconds: Figure): string {
   return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : count(Math.round(seconds / 86_400), "day");
 }
 
+/** Until a disk is full. */
+export const timeLeft = (days: Figure) => (days == null ? NONE : days > 3650 ? "over 10 years" : duration(days * 86_400));
+
 const two = (value: number) => String(value).padStart(2, "0");
 
 /** In the browser's zone. */

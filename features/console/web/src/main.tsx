@@ -7,13 +7,14 @@ import { call, login, NO_ANSWER, type Polled, type Problem, steps, usePoll } fro
 import { clock, sentence, ZONE } from "./format";
 import { Acls } from "./pages/acls";
 import { ClientPage, Clients } from "./pages/clients";
+import { type Findings, health, useFindings } from "./pages/findings";
 import { GroupPage } from "./pages/group";
 import { Groups } from "./pages/groups";
 import { History } from "./pages/history";
 import { Login } from "./pages/login";
 import { Mirrors } from "./pages/mirrors";
 import { Nodes } from "./pages/nodes";
-import { health, Overview } from "./pages/overview";
+import { Overview } from "./pages/overview";
 import { Quotas } from "./pages/quotas";
 import { NodeSettings } from "./pages/settings";
 import { SubjectPage } from "./pages/subject";
@@ -68,7 +69,8 @@ function App() {
   useLayoutEffect(() => void (toldAt.current !== currentPath() && setTold(undefined)), [currentPath()]);
   // Any other failure comes again on the page, which has the place for it.
   useEffect(() => void call<Session>("GET", "session").then(setSession, () => {}), [user]);
-  const [tone, word] = status.problem ? (["bad", "No answer"] as const) : status.data ? health(status.data) : [];
+  const findings = useFindings(refusal ? undefined : status.data, user);
+  const [tone, word] = status.problem ? (["bad", "No answer"] as const) : status.data ? health(status.data, findings) : [];
 
   function enter(name: string) {
     setUser(name);
@@ -105,7 +107,7 @@ function App() {
       </header>
       <main>
         {status.problem?.status === NO_ANSWER && <Gone status={status} />}
-        {refusal ? <Login refusal={refusal} onDone={enter} /> : <Content path={path} status={status} />}
+        {refusal ? <Login refusal={refusal} onDone={enter} /> : <Content path={path} status={status} findings={findings} />}
         <div role="status">
           {told && !refusal && (
             <div class="toast">
@@ -123,8 +125,8 @@ function App() {
   );
 }
 
-function Content({ path: [section, name, tab], status }: { path: string[]; status: Polled<Status> }) {
-  if (section === "") return <Overview status={status} />;
+function Content({ path: [section, name, tab], status, findings }: { path: string[]; status: Polled<Status>; findings: Findings }) {
+  if (section === "") return <Overview status={status} findings={findings} />;
   if (section === "topics") return name ? <TopicPage key={name} name={name} tab={tab ?? ""} status={status.data} /> : <Topics />;
   if (section === "schemas") return name ? <SubjectPage key={name} name={name} version={tab ?? ""} /> : <Subjects />;
   if (section === "groups") return name !== undefined ? <GroupPage key={name} name={name} /> : <Groups />;

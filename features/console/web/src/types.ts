@@ -117,6 +117,13 @@ export interface Status {
   }[];
 }
 
+export interface Finding {
+  level: "ok" | "warning" | "problem";
+  check: string;
+  message: string;
+  advice: string | null;
+}
+
 export interface Traffic {
   records_in_per_s: number;
   bytes_in_per_s: number;

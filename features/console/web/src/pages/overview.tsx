@@ -1,36 +1,31 @@
 import { type Polled, usePoll } from "../api";
 import { TrafficCharts } from "../chart";
-import { count, duration, NONE, rate, sentence, size } from "../format";
-import { Answer, Card, Loaded, Missing, Table, Title, type Tone } from "../parts";
+import { count, duration, NONE, rate, sentence, size, timeLeft } from "../format";
+import { Answer, Card, Loaded, Missing, Table, Title } from "../parts";
 import type { Activity, Status } from "../types";
+import { type Findings, FindingsCard, health } from "./findings";
 import { State } from "./nodes";
 import { Tiers } from "./tiers";
 import { Hanging } from "./transactions";
 
-const MOST_DAYS = 3650;
-
-/** The status in a word. */
-export function health(status: Status): [Tone, string] {
-  if (status.healed.ok) return ["good", "Healthy"];
-  const isDown = !status.current.ok || status.healed.blocked_by.some((it) => it.reason === "no-leader");
-  return isDown ? ["bad", "Impaired"] : ["warn", "Degraded"];
-}
-
-export function Overview({ status }: { status: Polled<Status> }) {
+export function Overview({ status, findings }: { status: Polled<Status>; findings: Findings }) {
   const activity = usePoll<Activity>("cluster/activity");
   const figures = (id: number) => activity.data?.nodes.find((it) => it.node === id);
   return (
     <>
       <Title text="Overview" />
-      <Loaded polled={status}>{(data) => <Health status={data} />}</Loaded>
-      <Loaded polled={activity}>
-        {(data) => (
-          <>
-            <Missing nodes={data.not_answered} />
-            <TrafficCharts of={data} />
-          </>
-        )}
-      </Loaded>
+      <Loaded polled={status}>{(data) => <Health status={data} findings={findings} />}</Loaded>
+      <FindingsCard items={findings.items} />
+      {activity.problem?.status !== 403 && (
+        <Loaded polled={activity}>
+          {(data) => (
+            <>
+              <Missing nodes={data.not_answered} />
+              <TrafficCharts of={data} />
+            </>
+          )}
+        </Loaded>
+      )}
       {status.data && (
         <Card title="Nodes">
           <Table
@@ -69,8 +64,8 @@ export function Overview({ status }: { status: Polled<Status> }) {
   );
 }
 
-function Health({ status }: { status: Status }) {
-  const [tone, word] = health(status);
+function Health({ status, findings }: { status: Status; findings: Findings }) {
+  const [tone, word] = health(status, findings);
   const ready = status.nodes.filter((it) => it.ready.ok).length;
   const { leader } = status.quorum;
   return (
@@ -80,6 +75,7 @@ function Health({ status }: { status: Status }) {
         {ready} of {count(status.nodes.length, "node")} ready. {status.healed.ok && "Every replica is in sync. "}
         {leader === null ? "There is no controller." : `Node ${leader} is the controller.`}
       </p>
+      {findings.gap && <p class="dim">{sentence(`mirrors, tables, queues and settings may have trouble that is not shown: ${findings.gap}`)}</p>}
       {!status.healed.ok && (
         <ul aria-label="What blocks">
           {status.healed.blocked_by.map((it) => (
@@ -102,9 +98,4 @@ function Disk({ of }: { of?: Activity["nodes"][number] }) {
       {size(of.disk_free_bytes)} free of {size(of.disk_bytes)}
     </span>
   );
-}
-
-function timeLeft(days: number | null | undefined): string {
-  if (days == null) return NONE;
-  return days > MOST_DAYS ? "over 10 years" : duration(days * 86_400);
 }

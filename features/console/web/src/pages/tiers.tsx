@@ -2,7 +2,7 @@
 
 import { listView } from "../address";
 import { type Polled, url, usePoll } from "../api";
-import { duration, moment, NONE, number, sentence, size } from "../format";
+import { duration, moment, NONE, number, sentence, size, timeLeft } from "../format";
 import { Card, CommandLine, Loaded, Pager, Table, Title, Unreported } from "../parts";
 import type { Page, Remote, Status, Topic } from "../types";
 
@@ -52,7 +52,7 @@ export function Tiers({ title, status }: { title: string; status: Status }) {
           ["On the disk", (it) => size(it.local_bytes), "number"],
           ["Waiting", (it) => size(it.waiting_bytes), "number"],
           ["Lag", (it) => duration(it.lag_ms / 1000), "number"],
-          ["Full in", (it) => duration(it.full_in_ms && it.full_in_ms / 1000), "number"],
+          ["Full in", (it) => timeLeft(it.full_in_ms && it.full_in_ms / 86_400_000), "number"],
           ["Trouble", (it) => trouble(it) ?? NONE],
         ]}
       />
