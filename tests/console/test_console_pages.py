@@ -408,6 +408,20 @@ def test_a_node_that_is_set_aside(cluster: Cluster, visit):
         expect(blockers).to_contain_text(re.compile(r"ode 3 is demoted: its disk took \d+.* have one copy less"))
 
 
+def test_a_restart_is_no_growth_in_the_chart_of_the_disks(cluster: Cluster):
+    one, _, three = cluster.nodes
+    cluster.create_topic("t")
+    write(one.bootstrap, "t", ["x" * 100_000] * 10)
+    api = Api(one)
+    stored = lambda: [it for it in api.get("cluster/activity")["hour"]["series"]["bytes"] if it is not None]
+    wait_until("a whole step with all replicas", PATIENCE_S, lambda: sum(it > 3e6 for it in stored()) > 1)
+    three.kill9()
+    cluster.start()
+    cluster.wait_in_sync("t", cluster.nodes)
+    wait_until("the figures of all", PATIENCE_S, lambda: [it["now"] for it in api.get("cluster/activity")["nodes"]][2:])
+    assert min(stored()) > 3e6
+
+
 def test_a_failed_partition_hides_no_gap_of_the_tail(cluster: Cluster):
     one, _, three = cluster.nodes
     api = Api(one)

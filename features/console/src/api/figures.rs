@@ -41,7 +41,7 @@ pub(super) const HOUR: &[Field] = fields! {
 const SERIES: &[Field] = fields! {
     has "end_ms": Integer, "The end of the last step, in ms since 1970.";
     has "step_ms": Integer, "The length of a step.";
-    has "series": Table(&List(&OrNull(&Number))), "For each name of now: 360 values, oldest first. Null before the start, and where a lag would leave out more partitions than now.";
+    has "series": Table(&List(&OrNull(&Number))), "For each name of now: 360 values, oldest first. Null before the last start of a node that has a share in it, and where a lag would leave out more partitions than now.";
 };
 
 /// The wanted page of a list, with the field `now` in each item, and the fields of `PAGE` and [`SILENT`].
@@ -140,7 +140,12 @@ impl Figures {
     pub(super) fn whole(&self) -> Value {
         let hours = || self.answers.by_node.values().map(|it| &it.hour);
         let steps = 0..hours().map(Vec::len).max().unwrap_or(0);
-        let readings = steps.map(|step| self.joined(0, hours().filter_map(|it| *it.get(step)?)));
+        // A node forgets its share when it restarts. The sum of the others would look like growth afterwards.
+        let sharers = || hours().filter(|it| matches!(it.last(), Some(Some(_))));
+        let readings = steps.map(|step| {
+            let shares: Option<Vec<_>> = sharers().map(|it| *it.get(step)?).collect();
+            self.joined(0, shares?.into_iter())
+        });
         let mut readings: Vec<_> = readings.collect();
         // The lag of fewer partitions would look like a smaller lag.
         if self.is_of_groups()
