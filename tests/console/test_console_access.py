@@ -120,7 +120,7 @@ def test_the_command_for_a_prefixed_acl_on_the_cluster_leaves_the_literal_one(gu
 
 def test_an_acl_that_no_topic_can_match_is_refused(guarded: ChronikBroker):
     acl = {"permission": "deny", "principal": "User:ann", "operations": ["read"], "topic": "pii-*"}
-    assert "--pattern prefixed" in api_of(guarded, ADMIN).ask("POST", "acls", acl, 400)["detail"]
+    assert "the pattern prefixed" in api_of(guarded, ADMIN).ask("POST", "acls", acl, 400)["detail"]
 
 
 def test_a_stranger_and_a_foreign_page_change_nothing(new_broker):

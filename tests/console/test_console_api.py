@@ -124,8 +124,12 @@ def test_bad_input_gets_a_problem_that_says_what_is_wrong(server: ChronikBroker,
         ("POST", f"{own}/tail", {"after": ["x"]}, 400, "after must be"),
         ("POST", "groups/none/reset", {"to": "offset"}, 400, "need a value"),
         ("POST", "config/history/x/revert", {}, 400, "invalid value"),
+        ("POST", f"{own}/records", {"value": "v", "partition": -1}, 400, "for partition"),
+        ("DELETE", "subjects/s?version=0", None, 400, "for version"),
+        ("POST", "acls", {"permission": "allow", "principal": "User:a", "producer": True}, 400, "needs a topic"),
     ]:
-        assert words in api.ask(method, path, body, status)["detail"], path
+        detail = api.ask(method, path, body, status)["detail"]
+        assert words in detail and "--" not in detail, path
     for after in ([-(2**63)], [2**63 - 1], [0] * 1_000):
         assert api.ask("POST", f"{own}/tail", {"after": after, "limit": -1})["complete"]
     assert api.get(f"topics?start={2**63 - 1}&limit={2**63 - 1}")["items"] == []
@@ -155,7 +159,7 @@ def test_an_internal_topic_is_deleted_or_expired_only_with_a_flag(server: Chroni
     create_topic(server.bootstrap, f"__{topic}")
     api, own = Api(server), f"topics/__{topic}"
     for method, path, body in [("PATCH", f"{own}/config", {"set": {"retention.ms": "1"}}), ("DELETE", own, None)]:
-        assert "--internal" in str(api.ask(method, path, body, 400))
+        assert "is an internal topic" in api.ask(method, path, body, 400)["detail"]
         assert "--internal" in api.ask(method, f"{path}?internal=true", body)["command"]
 
 

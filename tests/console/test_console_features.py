@@ -31,7 +31,7 @@ def test_a_person_adds_partitions(server: ChronikBroker, visit, topic: str):
     api = Api(server)
     assert api.ask("PATCH", f"topics/{topic}", {"partitions": 4}, 400)["code"] == "INVALID_PARTITIONS"
     create_topic(server.bootstrap, f"__{topic}")
-    assert "--internal" in api.ask("PATCH", f"topics/__{topic}", {"partitions": 2}, 400)["detail"]
+    assert "internal topic" in api.ask("PATCH", f"topics/__{topic}", {"partitions": 2}, 400)["detail"]
     assert api.ask("PATCH", f"topics/__{topic}?internal", {"partitions": 2})["result"] == "2 partitions"
 
 

@@ -158,7 +158,7 @@ pub fn delete_or_check(
 impl Entity {
     fn check(&self) -> ClientResult<()> {
         if self.0.is_empty() {
-            let why = "say whose quota it is, such as --user, --client-id or --ip";
+            let why = "say whose quota it is. Use --user, --client-id or --ip";
             return Err(ClientError::Usage(why.to_owned()));
         }
         Ok(())

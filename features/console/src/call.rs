@@ -113,10 +113,10 @@ impl Input {
         mapped.chain(listed).map(assignment).collect()
     }
 
-    /// The same as pairs. `option` is their name in the command.
-    pub(crate) fn pairs(&self, name: &str, option: &str) -> Result<Vec<KeyValue>, Problem> {
+    /// The same as pairs.
+    pub(crate) fn pairs(&self, name: &str) -> Result<Vec<KeyValue>, Problem> {
         let all = self.assignments(name)?.into_iter();
-        all.map(|it| parsed(&it, option, str::parse)).collect()
+        all.map(|it| parsed(&it, name, str::parse)).collect()
     }
 
     /// Exactly one of `set` and `delete`.
@@ -250,14 +250,14 @@ fn is_hidden(letter: char) -> bool {
         || matches!(letter, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
-/// A value, or the words with which the command refuses it for `option`.
+/// A value, or why its field can not have it.
 pub(crate) fn parsed<T, E: Display>(
     text: &str,
-    option: &str,
+    field: &str,
     parse: impl Fn(&str) -> Result<T, E>,
 ) -> Result<T, Problem> {
     parse(text)
-        .map_err(|why| Problem::new(400, format!("invalid value '{text}' for '{option}': {why}")))
+        .map_err(|why| Problem::new(400, format!("invalid value '{text}' for {field}: {why}")))
 }
 
 /// Says that the one thing of a request, whose field is `what`, is `done`.

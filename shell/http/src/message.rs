@@ -153,7 +153,7 @@ impl From<ClientError> for Problem {
     fn from(error: ClientError) -> Self {
         let code = error.code();
         let (status, detail) = match error {
-            ClientError::Usage(text) => (400, text),
+            ClientError::Usage(text) => (400, without_flags(&text)),
             ClientError::Login { why, .. } => (401, why.replace(" in --command-config", "")),
             ClientError::Refused { what, why, .. } => {
                 (code.map_or(409, status_of), format!("cannot {what}: {why}"))
@@ -180,6 +180,13 @@ impl From<ClientError> for Problem {
             ..Self::new(status, detail)
         }
     }
+}
+
+/// A refusal without its advice about the flags of a command, which follows in sentences of its own.
+fn without_flags(text: &str) -> String {
+    let mut sentences = text.split(". ");
+    let first = sentences.next().into_iter();
+    Vec::from_iter(first.chain(sentences.filter(|it| !it.contains(" --")))).join(". ")
 }
 
 #[expect(

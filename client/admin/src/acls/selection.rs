@@ -120,7 +120,7 @@ impl Acl {
         };
         let remedy = match name.strip_suffix('*').filter(|it| is_prefix(it)) {
             Some(prefix) => format!(
-                "a prefix has no '*' and the pattern prefixed, as in --topic {prefix} --pattern prefixed"
+                "a prefix has no '*' and the pattern prefixed. Write --topic {prefix} --pattern prefixed"
             ),
             None => format!("{why}. Give one name, '*' for all, or a prefix"),
         };
@@ -247,15 +247,15 @@ impl Selection {
         }
         let is_prefixed_star = |it: (Word, &str, Word)| (it.1, it.2) == (WILDCARD, "prefixed");
         let why = if self.principals().next().is_none() || !self.principal.is_empty() {
-            "say whose ACL it is, with --allow or --deny"
+            "say whose ACL it is. Use --allow or --deny"
         } else if !self.names_operations() {
-            "say what is allowed or denied, with --operation, --producer or --consumer"
+            "say what is allowed or denied. Use --operation, --producer or --consumer"
         } else if self.producer && self.topic.is_empty() {
-            "a producer needs a --topic"
+            "a producer needs a topic. Give --topic"
         } else if self.consumer && (self.topic.is_empty() || self.group.is_empty()) {
-            "a consumer needs a --topic and a --group"
+            "a consumer needs a topic and a group. Give --topic and --group"
         } else if self.resources().next().is_none() {
-            "name a resource, such as --topic, --group or --cluster"
+            "name a resource. Use --topic, --group or --cluster"
         } else if self.resources().any(|it| it.1.is_empty()) {
             "the name of a resource is empty: write '*' for all"
         } else if self.resources().any(is_prefixed_star) {
@@ -340,7 +340,7 @@ impl Selection {
                 "a {resource_type} has no operation {wrong}; it has: {known}"
             )),
             None if asked.is_empty() => Err(format!(
-                "nothing is allowed or denied on the {resource_type}: leave it out, or name an --operation"
+                "nothing is allowed or denied on the {resource_type}: leave it out, or name an operation"
             )),
             None => Ok(asked),
         }

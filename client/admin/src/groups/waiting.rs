@@ -75,7 +75,7 @@ impl Group {
             while next < block.end {
                 if u128::from(now_ms().abs_diff(began_ms)) > client.timeout().as_millis() {
                     let what = format!("read all of {} that is due next", position.topic);
-                    return Err(ClientError::cannot(what, "--timeout is over"));
+                    return Err(ClientError::cannot(what, "the timeout is over"));
                 }
                 let Some((records, behind)) = read(client, (position, details), next)? else {
                     break;

@@ -227,12 +227,11 @@ fn reset(call: &mut Call<'_>) -> Result<Value, Problem> {
         ("earliest", None) => ("to-earliest", ResetTo::Earliest),
         ("latest", None) => ("to-latest", ResetTo::Latest),
         ("offset", Some(offset)) => {
-            let offset = parsed(&offset.to_string(), "--to-offset <OFFSET>", parse_offset)?;
+            let offset = parsed(&offset.to_string(), "value", parse_offset)?;
             ("to-offset", ResetTo::Offset(offset))
         }
         ("timestamp", Some(time_ms)) => {
-            let option = "--to-timestamp <MILLISECONDS>";
-            let time_ms = parsed(&time_ms.to_string(), option, parse_timestamp_ms)?;
+            let time_ms = parsed(&time_ms.to_string(), "value", parse_timestamp_ms)?;
             ("to-timestamp", ResetTo::Time(time_ms))
         }
         ("shift", Some(by)) => ("shift-by", ResetTo::Shift(by)),
@@ -241,13 +240,9 @@ fn reset(call: &mut Call<'_>) -> Result<Value, Problem> {
             return Err(Problem::new(400, why));
         }
     };
-    let topic = input.word("topic").map(|it| {
-        parsed(
-            &it,
-            "--topic <TOPIC[:PARTITIONS]>",
-            str::parse::<TopicSelection>,
-        )
-    });
+    let topic = input
+        .word("topic")
+        .map(|it| parsed(&it, "topic", str::parse::<TopicSelection>));
     let topic = topic.transpose()?;
     let command = Command::new("group reset-offsets")
         .flag(option, input.word("value").is_none())

@@ -53,8 +53,8 @@ fn cancel(call: &mut Call<'_>) -> Result<Value, Problem> {
     let cancel = Cancel {
         group: input.text("group").to_owned(),
         topic,
-        partition: PartitionIndex(parsed(&partition, "--partition <PARTITION>", str::parse)?),
-        offsets: parsed(offsets, "--offsets <FIRST[-LAST]>", Cancel::parse_offsets)?,
+        partition: PartitionIndex(parsed(&partition, "partition", str::parse)?),
+        offsets: parsed(offsets, "offsets", Cancel::parse_offsets)?,
         execute: !input.flag("dry_run"),
     };
     let command = Command::new("group cancel")

@@ -89,11 +89,7 @@ fn change(call: &mut Call<'_>) -> Result<Value, Problem> {
         Change::Set(words) => (
             "quota set",
             words,
-            quotas::set(
-                &mut call.client,
-                &entity,
-                &input.pairs("set", "<KEY=VALUE>...")?,
-            )?,
+            quotas::set(&mut call.client, &entity, &input.pairs("set")?)?,
         ),
         Change::Delete(keys) => {
             let items = quotas::delete(&mut call.client, &entity, &keys)?;

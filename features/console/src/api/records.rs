@@ -161,10 +161,10 @@ fn write(call: &mut Call<'_>) -> Result<Value, Problem> {
         .on(&[topic.name.as_str(), input.text("value")]);
     let partition = input
         .word("partition")
-        .map(|it| parsed(&it, "--partition <PARTITION>", parse_partition));
+        .map(|it| parsed(&it, "partition", parse_partition));
     let options = WriteOptions {
         partition: partition.transpose()?,
-        headers: input.pairs("headers", "--header <NAME=VALUE>")?,
+        headers: input.pairs("headers")?,
         ..WriteOptions::default()
     };
     let mut bytes = |part| encoded(&mut call.client, input, &topic.name, part);
@@ -186,12 +186,12 @@ fn encoded(
     part: Part,
 ) -> Result<Option<Vec<u8>>, Problem> {
     let (name, wrong) = (part.name(), |why| Problem::new(400, why));
-    let (schema, message, option) = match part {
-        Part::Key => ("key_schema", "key_message", "--key-schema <SCHEMA>"),
-        Part::Value => ("schema", "message", "--schema <SCHEMA>"),
+    let (schema, message) = match part {
+        Part::Key => ("key_schema", "key_message"),
+        Part::Value => ("schema", "message"),
     };
     let (wanted, text) = match (input.word(schema), input.word(name), input.word(message)) {
-        (Some(wanted), Some(text), _) => (parsed(&wanted, option, str::parse)?, text),
+        (Some(wanted), Some(text), _) => (parsed(&wanted, schema, str::parse)?, text),
         (Some(_), None, _) => return Err(wrong(format!("{schema} needs a {name}"))),
         (None, _, Some(_)) => return Err(wrong(format!("{message} needs {schema}"))),
         (None, text, None) => return Ok(text.map(Into::into)),

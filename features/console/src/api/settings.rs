@@ -109,7 +109,7 @@ fn get(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 fn of_node(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = Command::new("config get").option("broker", call.input.word("node"));
-    let node = parsed(call.input.text("node"), "--broker <ID>", parse_node)?;
+    let node = parsed(call.input.text("node"), "node", parse_node)?;
     if !call.console.is_live(node) {
         let why = format!("no node {} is running in this cluster", node.0);
         return Err(Problem::new(404, why));
@@ -122,7 +122,7 @@ fn change(call: &mut Call<'_>) -> Result<Value, Problem> {
     let input = &call.input;
     let (verb, values, words) = match input.change()? {
         Change::Set(words) => {
-            let pairs = input.pairs("set", "<KEY=VALUE>...")?.into_iter();
+            let pairs = input.pairs("set")?.into_iter();
             (
                 "config set",
                 pairs.map(|it| (it.key, Some(it.value))).collect(),
@@ -162,13 +162,13 @@ fn revert(call: &mut Call<'_>) -> Result<Value, Problem> {
         .flag("dry-run", call.input.flag("dry_run"))
         .flag("internal", call.input.flag("internal"))
         .on(&[call.input.text("change")]);
-    let change = parsed(call.input.text("change"), "<CHANGE>", str::parse::<u64>)?;
+    let change = parsed(call.input.text("change"), "change", str::parse::<u64>)?;
     let reversal = configs::reversal(&mut call.client, change, call.input.flag("force"))?;
     alter(call, &reversal, &command)
 }
 
 fn topic(call: &Call<'_>) -> Result<ConfigResource, Problem> {
-    parsed(call.input.text("topic"), "--topic <NAME>", parse_topic).map(ConfigResource::Topic)
+    parsed(call.input.text("topic"), "topic", parse_topic).map(ConfigResource::Topic)
 }
 
 fn alter(

@@ -279,7 +279,7 @@ fn delete(call: &mut Call<'_>) -> Result<Value, Problem> {
         .option("version", version.clone())
         .flag("permanent", permanent)
         .on(&[subject]);
-    let version = version.map(|it| parsed(&it, "--version <NUMBER>", parse_version));
+    let version = version.map(|it| parsed(&it, "version", parse_version));
     let version = version.transpose()?;
     let deleted = ask(&mut call.client, |it| {
         it.delete(subject, version, permanent)
@@ -304,11 +304,7 @@ fn set_level(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 fn get(call: &mut Call<'_>) -> Result<Value, Problem> {
     let (input, subject) = (&call.input, subject(&call.input)?);
-    let number = parsed(
-        input.text("version"),
-        "--version <NUMBER>",
-        parse_version_or_latest,
-    )?;
+    let number = parsed(input.text("version"), "version", parse_version_or_latest)?;
     let command = Command::new("schema get")
         .option("version", input.word("version"))
         .on(&[subject]);
@@ -383,7 +379,7 @@ fn create(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 fn find(call: &mut Call<'_>) -> Result<Value, Problem> {
     let (text, subject) = (call.input.text("id"), call.input.text("subject"));
-    let id = parsed(text, "--id <ID>", parse_id)?;
+    let id = parsed(text, "id", parse_id)?;
     let items = ask(&mut call.client, |session| {
         if let Ok(number) = text.parse() {
             return versions_of(session, number, subject);
@@ -433,7 +429,7 @@ fn new_schema<'a>(
 ) -> Result<(&'a str, Definition, Command), Problem> {
     let (subject, kind) = (subject(input)?, input.text("type"));
     let texts = input.list("references").iter().filter_map(Value::as_str);
-    let parse = |it| parsed(it, "--reference <NAME=SUBJECT[:VERSION]>", str::parse);
+    let parse = |it| parsed(it, "references", str::parse);
     let references: Vec<Reference> = texts.clone().map(parse).collect::<Result<_, _>>()?;
     let file = match kind {
         "AVRO" => "schema.avsc",

@@ -17,7 +17,7 @@ use super::figures::{Figures, HOUR, REVERSE, SILENT, TRAFFIC, TRAFFIC_NOW, sorte
 use super::mirrored::{MIRRORED, mirrored};
 use crate::activity::Subject;
 use crate::call::{
-    COMMAND, Call, Command, PAGE, PAGING, WARNINGS, gone, merged, outcome, parsed, warned,
+    COMMAND, Call, Command, Input, PAGE, PAGING, WARNINGS, gone, merged, outcome, parsed, warned,
 };
 use crate::routes::Route;
 
@@ -184,11 +184,11 @@ fn create(call: &mut Call<'_>) -> Result<Value, Problem> {
         .option("config", input.assignments("config")?)
         .on(&[input.text("topic")]);
     let new = NewTopic {
-        partitions: count(input.word("partitions"), "--partitions <COUNT>", i32::MAX)?,
-        replicas: count(input.word("replicas"), "--replicas <COUNT>", i16::MAX)?,
-        config: input.pairs("config", "--config <KEY=VALUE>")?,
+        partitions: count(input, "partitions", i32::MAX)?,
+        replicas: count(input, "replicas", i16::MAX)?,
+        config: input.pairs("config")?,
     };
-    let name = parsed(input.text("topic"), "<TOPIC>...", parse_topic)?;
+    let name = parsed(input.text("topic"), "topic", parse_topic)?;
     let outcomes = topics::create(&mut call.client, std::slice::from_ref(&name), &new)?;
     Ok(merged([
         outcome("topic", "created", outcomes)?,
@@ -199,15 +199,16 @@ fn create(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 /// A number from 1 to `most`, which is the largest of its type.
 fn count<T: FromStr + Into<i64> + Copy>(
-    word: Option<String>,
-    option: &str,
+    input: &Input,
+    field: &str,
     most: T,
 ) -> Result<Option<T>, Problem> {
     let parse = |text: &str| {
         let count = text.parse::<T>().ok().filter(|it| (*it).into() > 0);
         count.ok_or_else(|| format!("{text} is not in 1..={}", most.into()))
     };
-    word.map(|it| parsed(&it, option, parse)).transpose()
+    let word = input.word(field);
+    word.map(|it| parsed(&it, field, parse)).transpose()
 }
 
 fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
@@ -293,11 +294,7 @@ fn add_partitions(call: &mut Call<'_>) -> Result<Value, Problem> {
         .option("partitions", call.input.word("partitions"))
         .flag("internal", internal)
         .on(&[name.as_str()]);
-    let total = count(
-        call.input.word("partitions"),
-        "--partitions <COUNT>",
-        i32::MAX,
-    )?;
+    let total = count(&call.input, "partitions", i32::MAX)?;
     let total = total.unwrap_or_default();
     let outcomes = topics::add_partitions(&mut call.client, &[name], total, false)?;
     let done = outcome("topic", &format!("{total} partitions"), outcomes)?;

@@ -111,12 +111,8 @@ fn resend(call: &mut Call<'_>) -> Result<Value, Problem> {
 fn find(call: &mut Call<'_>) -> Result<(Hit, Vec<(Part, Decoded)>), Problem> {
     let topic = call.topic()?;
     let word = |name| call.input.word(name).unwrap_or_default();
-    let index = parsed(
-        &word("partition"),
-        "--partition <PARTITION>",
-        parse_partition,
-    )?;
-    let offset = parsed(&word("offset"), "--offset <OFFSET>", parse_offset)?;
+    let index = parsed(&word("partition"), "partition", parse_partition)?;
+    let offset = parsed(&word("offset"), "offset", parse_offset)?;
     if topic.partition(index).is_none() {
         return Err(no_such_partition(&topic, index).into());
     }
