@@ -1,15 +1,19 @@
 //! Access control lists (KIP-140, KIP-290).
 
+mod caller;
 mod selection;
 
+use std::collections::BTreeSet;
 use std::convert::identity;
 
 use chronik_client::{Client, ClientError, ClientResult};
 use chronik_client_core::calls;
+use chronik_model::IntoBTree;
 use serde::Serialize;
 
 use super::words::{Word, Words};
 use super::{not_found, settle};
+pub use caller::Caller;
 pub use chronik_security::acl::CLUSTER_NAME;
 pub use selection::Selection;
 
@@ -103,7 +107,7 @@ pub fn list(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>
 /// Creates the ACLs that the selection spells out, and returns them. One that exists is no error.
 ///
 /// # Errors
-/// Those of [`Client::call`]; [`ClientError::Usage`] as [`Selection::acls`]; [`ClientError::Refused`] without an authorizer, or
+/// Those of [`Client::call`]; [`ClientError::Usage`] as [`Selection::acls`] and [`check_own_access`]; [`ClientError::Refused`] without an authorizer, or
 /// without Alter on the cluster.
 pub fn create(client: &mut Client, selection: &Selection) -> ClientResult<Vec<Acl>> {
     let acls = selection.acls().map_err(ClientError::Usage)?;
@@ -126,6 +130,7 @@ pub fn warnings(acls: &[Acl]) -> Vec<String> {
 /// # Errors
 /// As [`create`].
 pub fn add(client: &mut Client, acls: &[Acl]) -> ClientResult<()> {
+    check_own_access(client, acls, &[])?;
     for some in acls.chunks(AT_ONCE) {
         let call = calls::create_acls(&Vec::from_iter(some.iter().map(numbered)));
         settle(client, "create the ACLs", &call, Result::<(), _>::from_iter)?;
@@ -136,7 +141,7 @@ pub fn add(client: &mut Client, acls: &[Acl]) -> ClientResult<()> {
 /// Deletes exactly these ACLs, and never another one.
 ///
 /// # Errors
-/// Those of [`Client::call`]; [`ClientError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND` for an empty list.
+/// Those of [`check_own_access`]; [`ClientError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND` for an empty list.
 pub fn delete(client: &mut Client, acls: &[Acl]) -> ClientResult<()> {
     const WHAT: &str = "delete the ACLs";
     if acls.is_empty() {
@@ -146,14 +151,32 @@ pub fn delete(client: &mut Client, acls: &[Acl]) -> ClientResult<()> {
             ". See those that are there with: acl list",
         ));
     }
-    // The caller may be deleting its own right to delete: that goes last.
-    let mut acls: Vec<_> = acls.iter().collect();
-    acls.sort_by_key(|it| it.resource_type == "cluster");
+    check_own_access(client, &[], acls)?;
     for some in acls.chunks(AT_ONCE) {
-        let call = calls::delete_acls(&Vec::from_iter(some.iter().copied().map(numbered)));
+        let call = calls::delete_acls(&Vec::from_iter(some.iter().map(numbered)));
         settle(client, WHAT, &call, Result::<(), _>::from_iter)?;
     }
     Ok(())
+}
+
+/// Refuses changes after which the caller could not manage ACLs any more. [`add`] and [`delete`] ask this themselves.
+///
+/// # Errors
+/// Those of [`Client::call`] and [`Caller::check`].
+pub fn check_own_access(client: &mut Client, new: &[Acl], deleted: &[Acl]) -> ClientResult<()> {
+    if !new
+        .iter()
+        .chain(deleted)
+        .any(|it| it.resource_type == "cluster")
+    {
+        return Ok(());
+    }
+    let now: BTreeSet<Acl> = match list(client, &Selection::default()) {
+        // Who may not list ACLs may not change them, and the broker's refusal of that says more.
+        Err(error) if error.code().is_some() && !error.is_transient() => return Ok(()),
+        now => now?.into_iter().into_btree(),
+    };
+    Caller::of(client).check(&now, new, deleted)
 }
 
 /// With Kafka's numbers for its words.

@@ -16,6 +16,7 @@ use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse
 use chronik_status::config::{Answer, CONFIG_TAG, NODE_TAG, Question};
 use serde::Serialize;
 
+use crate::guard::{self, Losses};
 pub use dry_run::Forecast;
 pub use history::{HistoryEntry, history, reversal};
 pub use risks::{cautions, warnings_of_replicas};
@@ -230,6 +231,17 @@ impl Alteration {
     pub fn dry_run(&self, client: &mut Client) -> ClientResult<Forecast> {
         self.send(client, true)?;
         Forecast::gather(self, client)
+    }
+
+    /// What the change would destroy, for the [guard](crate::guard). Most changes need no request for that.
+    ///
+    /// # Errors
+    /// As [`Self::apply`].
+    pub fn losses(&self, client: &mut Client) -> ClientResult<Losses> {
+        match guard::is_guarded(self) {
+            true => self.dry_run(client).map(Forecast::into_losses),
+            false => Ok(Losses::default()),
+        }
     }
 
     /// Sends to the controller, or the broker concerned, and again while the controller is moving.

@@ -4,6 +4,7 @@ mod cancel;
 mod describe;
 mod lag;
 mod offsets;
+mod progress;
 mod redrive;
 mod reset;
 mod shared;

@@ -1,11 +1,13 @@
 //! Administrative calls. They take and return plain structs, whose fields are the keys of the JSON that commands and console show.
 
 pub mod acls;
+mod brokers;
 pub mod clients;
 pub mod configs;
 pub mod features;
 pub mod findings;
 pub mod groups;
+pub mod guard;
 mod known_offsets;
 pub mod own_topics;
 pub mod partitions;

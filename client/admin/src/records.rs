@@ -1,4 +1,4 @@
-//! Deletes the oldest records of partitions (KIP-107), and foresees what retention deletes.
+//! Deletes the oldest records of partitions (KIP-107).
 
 use std::collections::BTreeMap;
 
@@ -125,18 +125,4 @@ pub fn check_policy(client: &mut Client, topic: &TopicName) -> ClientResult<()> 
         )));
     }
     Ok(())
-}
-
-/// Says that retention may delete a record with this timestamp at once, if so and if the client may read the topic's settings.
-pub fn expiry_warning(client: &mut Client, topic: &TopicName, timestamp_ms: i64) -> Option<String> {
-    let keys = ["cleanup.policy", "message.timestamp.type", "retention.ms"].map(str::to_owned);
-    let entries = configs::entries(client, &ConfigResource::Topic(topic.clone()), &keys).ok()?;
-    let value = |key: &String| entries.iter().find(|it| it.key == *key)?.value.as_deref();
-    let [policy, kind, retention] = keys.each_ref().map(value);
-    let retention_ms: i64 = retention?.trim().parse().ok()?;
-    let expires = policy?.contains("delete") && kind? == "CreateTime" && retention_ms >= 0;
-    (expires && (0..now_ms().saturating_sub(retention_ms)).contains(&timestamp_ms)).then(|| {
-        let time = calendar::format(timestamp_ms);
-        format!("a record of {time} is older than retention.ms of {topic}, so it may be deleted before anybody reads it")
-    })
 }

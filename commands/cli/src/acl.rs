@@ -71,6 +71,9 @@ fn delete(
         return Err(ClientError::Usage(why.to_owned()));
     }
     let found = acls::list(client, &args.selection)?;
+    if args.dry_run {
+        acls::check_own_access(client, &[], &found)?;
+    }
     let (table, counted) = (table(&found), count(found.len(), "ACL"));
     let spelled_out = args.selection.acls().unwrap_or_default();
     let asks = !args.yes

@@ -3,7 +3,6 @@
 //! The files are read into a [`Wanted`], and the cluster into a [`Current`]. A pure function makes a plan of the two.
 //! The brokers validate the whole plan, as far as Kafka's protocol allows, before its first change is made.
 
-mod caller;
 mod change;
 mod current;
 mod effects;
@@ -22,6 +21,7 @@ mod yaml;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chronik_admin::guard::Losses;
 use chronik_client::{Client, ClientError, ClientResult, described, system};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
@@ -54,9 +54,9 @@ pub struct ApplyArgs {
     /// Delete everything of these kinds that the files do not list, except internal topics, and your own user with its permissions.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     delete_unlisted: Vec<Kind>,
-    /// Allow changes that may delete records: a lower retention, another cleanup policy, unclean elections, or the deletion of a topic.
-    #[arg(long)]
-    accept_data_loss: bool,
+    /// Allow changes that destroy records, such as a lower retention, more partitions of a compacted topic, or the deletion of a topic.
+    #[arg(long, short, visible_alias = "accept-data-loss")]
+    yes: bool,
     /// Directory with a password file for each user, named like the user, such as a mounted Secret.
     #[arg(long, value_name = "DIR")]
     passwords: Option<PathBuf>,
@@ -116,7 +116,16 @@ pub(crate) fn run(args: &ApplyArgs, client: &mut Client) -> ClientResult<Output>
     // A later failure may be the effect of a mistake.
     mistakes.check()?;
     let (current, mut plan, passwords) = checked?;
-    let missing = plan.missing_flags(args);
+    let mut missing = Vec::from_iter(plan.missing_flag(args));
+    if !args.yes {
+        let mut losses = Losses::default();
+        let examine = |it: &Change| {
+            losses.reasons.extend(it.losses(client)?);
+            Ok(())
+        };
+        each(&plan.changes, "examined", examine).1?;
+        missing.extend(losses.refusal());
+    }
     if !missing.is_empty() && !args.dry_run {
         return Err(ClientError::No(format!(
             "nothing was changed: {}",

@@ -171,6 +171,9 @@ pub struct TopicAlterArgs {
     /// Also add partitions to an internal topic. The cluster then no longer finds what it keeps there.
     #[arg(long)]
     pub internal: bool,
+    /// Also add partitions to a compacted topic with records. The old values of keys that move then stay for ever.
+    #[arg(long, short)]
+    pub yes: bool,
     /// How to go about it.
     #[command(flatten)]
     pub manner: Reassigning,

@@ -8,7 +8,6 @@ use clap::Args;
 use crate::args::{ConfigCommand, ResourceArgs};
 use crate::output::{Output, warn};
 use crate::table::Table;
-use crate::terminal::Prompt;
 
 /// How a change is made.
 #[derive(Debug, Clone, Copy, Args)]
@@ -16,7 +15,7 @@ pub struct ChangeArgs {
     /// Change nothing: say when it would take effect, and what it would do to stored records.
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not ask before a change that deletes records. Scripts are never asked.
+    /// Also make a change by which stored records go sooner, such as a lower retention.
     #[arg(long, short)]
     pub yes: bool,
     /// Also change the retention or cleanup policy of an internal topic, whose name begins with two underscores.
@@ -39,11 +38,7 @@ pub struct RevertArgs {
 }
 
 /// Runs a `config` command.
-pub(crate) fn run(
-    command: &ConfigCommand,
-    client: &mut Client,
-    prompt: Option<Prompt<'_>>,
-) -> ClientResult<Output> {
+pub(crate) fn run(command: &ConfigCommand, client: &mut Client) -> ClientResult<Output> {
     let alteration = |of: &ResourceArgs, values| Alteration {
         resource: of.resource(),
         values,
@@ -74,12 +69,7 @@ pub(crate) fn run(
                 Some(_) => (it.key.clone(), Some(it.value.to_uppercase())),
                 None => (it.key.clone(), Some(it.value.clone())),
             });
-            alter(
-                &alteration(resource, values.collect()),
-                *manner,
-                client,
-                prompt,
-            )
+            alter(&alteration(resource, values.collect()), *manner, client)
         }
         ConfigCommand::Delete {
             resource,
@@ -87,12 +77,7 @@ pub(crate) fn run(
             manner,
         } => {
             let values = keys.iter().map(|key| (key.clone(), None));
-            alter(
-                &alteration(resource, values.collect()),
-                *manner,
-                client,
-                prompt,
-            )
+            alter(&alteration(resource, values.collect()), *manner, client)
         }
         ConfigCommand::History { resource } => {
             let resource = resource.as_ref().map(ResourceArgs::resource);
@@ -100,7 +85,7 @@ pub(crate) fn run(
         }
         ConfigCommand::Revert(args) => {
             let reversal = configs::reversal(client, args.change, args.force)?;
-            let output = alter(&reversal, args.manner, client, prompt)?;
+            let output = alter(&reversal, args.manner, client)?;
             let mut keys = reversal.values.iter().map(|(key, _)| key);
             let may_have_deleted =
                 keys.any(|it| it.contains("retention") || it.ends_with("cleanup.policy"));
@@ -110,13 +95,8 @@ pub(crate) fn run(
     }
 }
 
-/// Makes the change and says so. A person is asked before one that deletes records.
-fn alter(
-    alteration: &Alteration,
-    manner: ChangeArgs,
-    client: &mut Client,
-    prompt: Option<Prompt<'_>>,
-) -> ClientResult<Output> {
+/// Makes the change and says so.
+fn alter(alteration: &Alteration, manner: ChangeArgs, client: &mut Client) -> ClientResult<Output> {
     if !manner.internal {
         own_topics::check_expiry(alteration)?;
     }
@@ -126,11 +106,8 @@ fn alter(
         lines.push("nothing was changed".to_owned());
         return Ok(Output::new(forecast.to_json(), lines));
     }
-    if let Some(prompt) = prompt.filter(|_| !manner.yes) {
-        let forecast = alteration.dry_run(client)?;
-        if forecast.may_lose_records() {
-            prompt.ask(&forecast.lines(), "Deleted records do not come back.")?;
-        }
+    if !manner.yes {
+        alteration.losses(client)?.check()?;
     }
     let altered = alteration.apply(client)?;
     // The change is made, also for a user who may not read the settings.

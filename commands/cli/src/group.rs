@@ -177,7 +177,10 @@ fn description(client: &mut Client, group: &Group, with_records: bool) -> Output
         lines.push(format!("assignor  {}", group.assignor));
     }
     lines.push(format!("members   {}", group.members.len()));
-    lines.push(format!("lag       {}", group.lag));
+    let lag = group.lag.map(|it| it.to_string());
+    lines.push(format!("lag       {}", lag.as_deref().unwrap_or("unknown")));
+    let deleted = group.deleted_unread.filter(|it| *it > 0);
+    lines.extend(deleted.map(|it| format!("missed    {it} records were deleted unread")));
     let members = |columns| Table::new(&group.members).fields(columns).paragraph();
     if group.r#type == Group::SHARE {
         lines.extend(queue_table(&group.partitions).paragraph());

@@ -5,7 +5,7 @@ mod json;
 
 use std::io::{BufRead, BufReader, Read, Write};
 
-use chronik_admin::records;
+use chronik_admin::guard::Expiry;
 use chronik_client::{
     Client, ClientError, ClientResult, NewRecord, WriteOptions, Writer, Written, now_ms,
 };
@@ -44,13 +44,16 @@ pub(crate) fn run(
             args.topic
         )));
     }
+    let mut writer = Writer::new(client, &args.topic, options)?;
+    let expiry = (args.input.guards_timestamps()).then(|| Expiry::of(writer.client(), &args.topic));
+    let expiry = expiry.transpose()?;
     let mut producer = Producer {
-        writer: Writer::new(client, &args.topic, options)?,
+        writer,
         format: globals.output,
         verbose: args.verbose,
         out: Some(out),
         delay_ms: args.delay,
-        oldest_ms: None,
+        expiry,
     };
     if is_new {
         tell(&format_args!("created topic {}", args.topic));
@@ -60,19 +63,13 @@ pub(crate) fn run(
     }
     let written = match feed(args, &source, input, &mut producer) {
         // What stands before the faulty line is sent, so that its number says where to go on.
-        Err(error @ (ClientError::Usage(_) | ClientError::Input(_))) => {
+        Err(error @ (ClientError::Usage(_) | ClientError::No(_) | ClientError::Input(_))) => {
             producer.flush().and(Err(error))
         }
         Err(error) => Err(error),
         Ok(()) => producer.flush(),
     };
     let lines = (producer.writer.unconfirmed()).filter(|_| args.values.is_empty());
-    let oldest_ms = producer.oldest_ms.filter(|_| written.is_ok());
-    if let Some(text) = oldest_ms.and_then(|ms| records::expiry_warning(client, &args.topic, ms)) {
-        warn(&format!(
-            "{text}. To prevent that, write it with --new-timestamps"
-        ));
-    }
     written.map_err(|error| with_lines(error, lines))
 }
 
@@ -272,8 +269,8 @@ struct Producer<'a> {
     out: Option<&'a mut dyn Write>,
     /// With it, a record's own timestamp does not count.
     delay_ms: Option<i64>,
-    /// Of the records that have brought a timestamp.
-    oldest_ms: Option<i64>,
+    /// `None` if no timestamp needs a check.
+    expiry: Option<Expiry>,
 }
 
 impl Producer<'_> {
@@ -290,9 +287,14 @@ impl Producer<'_> {
         }
         let due_ms = self.delay_ms.map(|ms| now_ms() + ms);
         let timestamp_ms = due_ms.or(record.timestamp_ms);
-        // -1 stands for no timestamp.
-        let real_ms = timestamp_ms.filter(|ms| *ms >= 0);
-        self.oldest_ms = self.oldest_ms.into_iter().chain(real_ms).min();
+        if let (Some(expiry), Some(ms)) = (&self.expiry, timestamp_ms)
+            && let Some(why) = expiry.losses(ms).refusal()
+        {
+            return Err(ClientError::No(format!(
+                "{} and later ones were not written: {why}. To keep the records, add --new-timestamps, or raise the retention",
+                place()
+            )));
+        }
         let record = NewRecord {
             key: record.key.as_deref(),
             value: record.value.as_deref(),

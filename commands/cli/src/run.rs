@@ -62,7 +62,7 @@ fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -
             transaction::run(command, client, Prompt::new(format, out))
         }
         ClientCommand::Token(command) => token::run(command, client, Prompt::new(format, out)),
-        ClientCommand::Config(command) => config::run(command, client, Prompt::new(format, out)),
+        ClientCommand::Config(command) => config::run(command, client),
         ClientCommand::User(command) => user::run(command, client),
         ClientCommand::Acl(command) => acl::run(command, client, Prompt::new(format, out)),
         ClientCommand::Quota(command) => quota::run(command, client),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_admin::configs::{self, ConfigEntry, ConfigResource};
+use chronik_admin::guard::Losses;
 use chronik_admin::own_topics;
 use chronik_admin::partitions::PartitionSummary;
 use chronik_admin::records::{self, Deletion};
@@ -92,14 +93,9 @@ fn alter(args: &TopicAlterArgs, client: &mut Client) -> ClientResult<Output> {
         args.topics.iter().try_for_each(own_topics::check_change)?;
     }
     let (dry_run, done) = (args.manner.pace.dry_run, format!("{count} partitions"));
-    for table in EnabledTable::all_of(client, &args.topics)?
-        .iter()
-        .filter(|it| it.is_upsert())
-    {
-        warn(&format!(
-            "{} has an upsert table, and its keys will move to other partitions. When that table is behind or is rebuilt, only timestamps tell it which record of a key is the newest",
-            table.topic()
-        ));
+    if !args.yes {
+        // A dry run says what the command would do, and that is to refuse.
+        Losses::of_partitions(client, &args.topics, count)?.check()?;
     }
     let outcomes = topics::add_partitions(client, &args.topics, count, dry_run)?;
     of_outcomes("topic", unless_dry(dry_run, &done), outcomes, None)

@@ -2,11 +2,12 @@
 
 use chronik_client::{Client, ClientResult, plain};
 use chronik_model::{IntoBTree, NodeId, calendar};
+use chronik_protocol::messages::DescribeConfigsResponse;
 use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, Question};
 use serde_json::{Value, json};
 
 use super::{Alteration, ConfigResource, answer_in, question_about, target, words};
-use crate::groups::{self, Unread};
+use crate::guard::{self, Losses};
 
 /// What a change would do.
 #[derive(Debug)]
@@ -16,7 +17,7 @@ pub struct Forecast {
     /// The brokers do not know the question, as Apache Kafka does not.
     is_unknown: bool,
     silent: Vec<Silent>,
-    unread: Unread,
+    losses: Losses,
     /// See [`Alteration::warnings`].
     risks: Vec<String>,
 }
@@ -44,34 +45,17 @@ impl Forecast {
         );
         let response = client.call(target(resource), &request)?;
         let Some(Answer::DryRun(mut plan)) = answer_in(&response) else {
-            let described: Vec<_> = response.results.iter().flat_map(|it| &it.configs).collect();
-            let keys = values.iter().map(|(key, new)| {
-                let config = described.iter().find(|it| it.name.as_str() == key);
-                KeyChange {
-                    key: key.clone(),
-                    old: config
-                        .and_then(|it| it.value.as_ref())
-                        .map(ToString::to_string),
-                    new: new
-                        .clone()
-                        .filter(|_| config.is_none_or(|it| !it.is_sensitive)),
-                    counts: None,
-                }
-            });
-            let plan = DryRun {
-                keys: keys.collect(),
-                ..DryRun::default()
-            };
+            let plan = keys_only(alteration, &response);
             return Ok(Self {
+                losses: guard::of_settings(client, alteration, &plan)?,
                 plan,
                 // Log levels do nothing to records.
                 is_unknown: !matches!(resource, ConfigResource::BrokerLogger(_)),
-                unread: Unread::default(),
                 silent: Vec::new(),
                 risks: Vec::new(),
             });
         };
-        let mut silent = Vec::new();
+        let (mut silent, mut views) = (Vec::new(), Vec::new());
         let first = plan.broker;
         for (broker, partitions) in std::mem::take(&mut plan.leaders)
             .into_iter()
@@ -86,9 +70,9 @@ impl Forecast {
                         .partitions
                         .saturating_sub(partitions)
                         .saturating_add(own);
-                    plan.may_delete |= theirs.may_delete;
                     plan.effect.add(&theirs.effect);
                     plan.deleted.extend(theirs.deleted);
+                    views.push(theirs.keys);
                     continue;
                 }
                 Ok(_) => "it is away, does not know the topic, or makes no dry runs".to_owned(),
@@ -101,7 +85,7 @@ impl Forecast {
             });
         }
         Ok(Self {
-            unread: unread(client, &plan),
+            losses: losses(client, alteration, &plan, views)?,
             plan,
             is_unknown: false,
             risks: alteration.warnings(client),
@@ -109,9 +93,8 @@ impl Forecast {
         })
     }
 
-    /// Whether records go that would stay without the change, or nobody can tell.
-    pub fn may_lose_records(&self) -> bool {
-        self.plan.effect.loses_records() || (self.plan.may_delete && !self.is_complete())
+    pub(super) fn into_losses(self) -> Losses {
+        self.losses
     }
 
     /// What would not work after the change, although it is allowed.
@@ -166,14 +149,14 @@ impl Forecast {
                 words::size(effect.expired_bytes)
             ));
         }
-        lines.extend(self.unread.lines());
         if effect.compacted_partitions > 0 {
             lines.push(format!(
-                "compacts {} in {}: only the newest record of each key stays",
+                "compacts {} in {}",
                 words::size(effect.compacted_bytes),
                 of_all(effect.compacted_partitions),
             ));
         }
+        lines.extend(self.losses.lines());
         if effect.refusing_partitions > 0 {
             lines.push(format!(
                 "{} would refuse acks=all now: too few replicas are in sync",
@@ -182,7 +165,7 @@ impl Forecast {
         }
         if lines.is_empty() && effect.examined_partitions > 0 {
             lines.push(format!(
-                "deletes nothing now, and refuses no producer, in {}",
+                "deletes no record sooner, and refuses no producer, in {}",
                 of_all(effect.examined_partitions)
             ));
         }
@@ -236,8 +219,10 @@ impl Forecast {
             "partitions": self.plan.partitions,
             "effect": effect,
             "complete": self.is_complete(),
-            "loses_records": self.may_lose_records(),
-            "unread": self.unread,
+            "loses_records": !self.losses.is_empty(),
+            "expiring_records": self.losses.expiring_records,
+            "expiring_by_ms": self.losses.expiring_by_ms,
+            "unread": self.losses.unread,
             "warnings": Vec::from_iter(self.warnings()),
             "lines": self.lines(),
             "not_answered": silent.collect::<Vec<_>>(),
@@ -245,13 +230,49 @@ impl Forecast {
     }
 }
 
-/// A broker of an earlier version names no offsets, and none names those of a topic whose settings the client may not read.
-fn unread(client: &mut Client, plan: &DryRun) -> Unread {
-    let mut unread = groups::unread(client, &plan.deleted);
-    if (plan.deleted.len() as u64) < plan.effect.deleting_partitions {
-        unread.incomplete = Some("the brokers do not name all partitions".to_owned());
+/// A key that returns to its default can have another value at each leader. `views` are the keys as the other leaders see them.
+fn losses(
+    client: &mut Client,
+    alteration: &Alteration,
+    plan: &DryRun,
+    views: Vec<Vec<KeyChange>>,
+) -> ClientResult<Losses> {
+    let mut losses = guard::of_settings(client, alteration, plan)?;
+    for keys in views.into_iter().filter(|it| *it != plan.keys) {
+        if losses.is_empty() {
+            losses = guard::of_settings(
+                client,
+                alteration,
+                &DryRun {
+                    keys,
+                    ..plan.clone()
+                },
+            )?;
+        }
     }
-    unread
+    Ok(losses)
+}
+
+/// Of a broker that makes no dry runs. It does not tell the default to which a key returns.
+fn keys_only(alteration: &Alteration, response: &DescribeConfigsResponse) -> DryRun {
+    let described: Vec<_> = response.results.iter().flat_map(|it| &it.configs).collect();
+    let keys = alteration.values.iter().map(|(key, new)| {
+        let config = described.iter().find(|it| it.name.as_str() == key);
+        KeyChange {
+            key: key.clone(),
+            old: config
+                .and_then(|it| it.value.as_ref())
+                .map(ToString::to_string),
+            new: new
+                .clone()
+                .filter(|_| config.is_none_or(|it| !it.is_sensitive)),
+            counts: None,
+        }
+    });
+    DryRun {
+        keys: keys.collect(),
+        ..DryRun::default()
+    }
 }
 
 fn key_line(

@@ -29,7 +29,7 @@ pub(super) fn value(key: &str, value: &str) -> Option<String> {
 }
 
 /// Milliseconds in the largest unit that they fill.
-pub(super) fn time(ms: u64) -> String {
+pub(crate) fn time(ms: u64) -> String {
     match TIMES.into_iter().find(|(unit, _)| ms >= *unit) {
         Some((unit, name)) if ms.is_multiple_of(unit) => count(ms / unit, name),
         Some((unit, name)) => format!("{:.1} {name}s", ms as f64 / unit as f64),
@@ -38,7 +38,7 @@ pub(super) fn time(ms: u64) -> String {
 }
 
 /// Bytes in the largest unit that they fill.
-pub(super) fn size(bytes: u64) -> String {
+pub(crate) fn size(bytes: u64) -> String {
     match SIZES.into_iter().find(|(unit, _)| bytes >= *unit) {
         Some((unit, name)) => format!("{:.1} {name}", bytes as f64 / unit as f64),
         None => count(bytes, "byte"),

@@ -68,6 +68,13 @@ fn may_have_state(client: &mut Client) -> bool {
     })
 }
 
+fn lag_of(group: &Group) -> String {
+    (group.lag).map_or_else(
+        || "an unknown lag".to_owned(),
+        |it| format!("a lag of {it}"),
+    )
+}
+
 fn of_group(group: &Group) -> Vec<Finding> {
     let name = &group.group;
     let known = group
@@ -79,10 +86,7 @@ fn of_group(group: &Group) -> Vec<Finding> {
         .filter_map(|(it, known)| Some((it, known.oldest_age_ms?)));
     let mut findings = vec![match aged.max_by_key(|(_, age_ms)| *age_ms) {
         Some((position, age_ms)) => of_oldest(group, position, age_ms),
-        None => Finding::ok(
-            CHECK,
-            format!("share group {name} has a lag of {}", group.lag),
-        ),
+        None => Finding::ok(CHECK, format!("share group {name} has {}", lag_of(group))),
     }];
     let waiting: u64 = known.clone().map(|(_, it)| it.dead_letters).sum();
     if let Some(why) = known
@@ -217,13 +221,18 @@ fn of_oldest(group: &Group, position: &Position, age_ms: i64) -> Finding {
         None if group.members.is_empty() => "the group has no members".to_owned(),
         None => "it waits for a member".to_owned(),
     };
-    let (name, lag, topic, index) = (&group.group, group.lag, &position.topic, position.partition);
+    let (name, lag, topic, index) = (
+        &group.group,
+        lag_of(group),
+        &position.topic,
+        position.partition,
+    );
     let how_old = age(age_ms);
     let record = match offset {
         Some(it) => format!("its oldest record, {topic} [{index}] offset {it}, is {how_old} old"),
         None => format!("a record of {topic} [{index}] has been due for {how_old}"),
     };
-    let message = format!("share group {name} has a lag of {lag}; {record}, and {standing}");
+    let message = format!("share group {name} has {lag}; {record}, and {standing}");
     Finding::ok(CHECK, message).warn_if(
         age_ms >= OLD_MS || oldest.is_some_and(|it| it.attempts >= MANY_ATTEMPTS),
         "See who holds what with: chronik group describe GROUP --records",
@@ -288,17 +297,12 @@ mod tests {
             change(&mut unfinished, &mut stored);
             let partitions = vec![Position {
                 topic: "t".to_owned(),
-                partition: 0,
-                committed: None,
-                end: None,
-                lag: None,
-                member: None,
-                client_id: None,
-                host: None,
                 stored: Some(stored),
                 unfinished: Some(unfinished),
+                ..Position::default()
             }];
             let group = Group {
+                lag: Some(0),
                 partitions,
                 ..Group::default()
             };

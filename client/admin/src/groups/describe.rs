@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use chronik_client::shape::Shape;
 use chronik_client::{
     Client, ClientError, ClientResult, assigned_partitions, call_coordinator, check, described,
-    list_offset,
 };
-use chronik_client_core::calls::{IfMissing, LATEST, wire_group};
-use chronik_model::{ErrorCode, PartitionIndex, TopicName};
+use chronik_client_core::calls::{IfMissing, PartitionName, wire_group};
+use chronik_model::{ErrorCode, IntoBTree, PartitionIndex, TopicName};
 use chronik_protocol::messages::{
     ConsumerGroupDescribeRequest, DescribeGroupsRequest,
     consumer_group_describe_response as consumer, describe_groups_response as classic,
 };
 use serde::Serialize;
 
+use super::progress::{Behind, Progress};
 use super::{
     Committed, Stored, Tasks, Unfinished, committed, if_served, is_of_no_group, shared, streams,
 };
-use crate::known_offsets::KnownOffsets;
+use crate::brokers::{Brokers, Leaders, leaders_of};
 
 /// A group of any type.
 #[derive(Debug, Default, Serialize)]
@@ -31,8 +31,10 @@ pub struct Group {
     pub state: String,
     /// Empty without members.
     pub assignor: String,
-    /// The sum of the lags of its partitions.
-    pub lag: i64,
+    /// The sum of the lags of its partitions. `None` if any is not known, or there is none.
+    pub lag: Option<i64>,
+    /// Records that were deleted before it had read them, as far as that is known.
+    pub deleted_unread: Option<i64>,
     /// In the coordinator's order.
     pub members: Vec<GroupMember>,
     /// Those that are committed or assigned, by topic and index.
@@ -61,7 +63,7 @@ described! {
 
 described! {
     /// One partition of a group.
-    #[derive(Debug, Serialize)]
+    #[derive(Debug, Default, Serialize)]
     pub struct Position {
         /// The topic.
         pub topic: String,
@@ -71,8 +73,10 @@ described! {
         pub committed: Option<i64>,
         /// The high watermark.
         pub end: Option<i64>,
-        /// Records between them, without those that are finished or waiting in a share group.
+        /// Stored records between them, without those that are finished or waiting in a share group. Null if it is not known.
         pub lag: Option<i64>,
+        /// Records that were deleted before the group had read them.
+        pub deleted_unread: Option<i64>,
         /// Who reads it.
         pub member: Option<String>,
         /// Of that member.
@@ -98,23 +102,35 @@ impl Group {
 /// A group with its members and its lag.
 ///
 /// # Errors
-/// Those of [`call_coordinator`] and [`list_offset`], and [`ClientError::Refused`] for a group that is not there.
+/// Those of [`call_coordinator`], and [`ClientError::Refused`] for a group that is not there.
 pub fn describe(client: &mut Client, name: &str) -> ClientResult<Group> {
     let mut group = ask(client, name)?;
+    let positions = match group.r#type {
+        Group::SHARE => shared_positions(client, name)?,
+        _ => positions(&group, &committed(client, name)?),
+    };
+    let leaders = leaders(client, &positions)?;
+    let logs = Brokers::default().logs_with_retries(client, &leaders);
+    let mut all = Vec::new();
+    for (mut position, progress) in positions {
+        match position.name().filter(|it| leaders.contains_key(it)) {
+            Some(name) => {
+                let behind = progress.behind(logs.get(&name));
+                position.end = logs.get(&name).map(|it| it.end);
+                (position.lag, position.deleted_unread) = (behind.lag, behind.deleted_unread);
+                all.push(behind);
+            }
+            // A source may have fewer partitions than its subtopology has tasks.
+            None if group.r#type == Group::STREAMS && position.committed.is_none() => continue,
+            None => {}
+        }
+        group.partitions.push(position);
+    }
+    let sum = Behind::sum(all.into_iter());
+    (group.lag, group.deleted_unread) = (sum.lag, sum.deleted_unread);
     if group.r#type == Group::SHARE {
-        group.partitions = shared_positions(client, name)?;
         shared::add_unfinished(client, &mut group);
-    } else {
-        let offsets = committed(client, name)?;
-        group.partitions = positions(client, &group, &offsets)?;
     }
-    if group.r#type == Group::STREAMS {
-        // A source may have fewer partitions than its subtopology has tasks.
-        group
-            .partitions
-            .retain(|it| it.committed.or(it.end).is_some());
-    }
-    group.lag = group.partitions.iter().filter_map(|it| it.lag).sum();
     Ok(group)
 }
 
@@ -215,12 +231,8 @@ pub(super) fn of_consumer(name: &str, group: &consumer::DescribedGroup) -> Group
     }
 }
 
-/// What was committed and what is assigned, with the ends of the partitions.
-fn positions(
-    client: &mut Client,
-    group: &Group,
-    offsets: &[Committed],
-) -> ClientResult<Vec<Position>> {
+/// What was committed and what is assigned.
+fn positions(group: &Group, offsets: &[Committed]) -> Vec<(Position, Progress)> {
     let mut known: BTreeMap<_, (Option<i64>, Option<&GroupMember>)> = BTreeMap::new();
     for offset in offsets {
         let key = (offset.topic.to_string(), offset.partition);
@@ -232,69 +244,55 @@ fn positions(
         }
     }
     let mut positions = Vec::with_capacity(known.len());
-    let mut ends = KnownOffsets::default();
     for ((topic, partition), (committed, member)) in known {
-        let end = end_of(client, &mut ends, &topic, partition)?;
-        positions.push(Position {
+        let position = Position {
             topic,
             partition,
             committed,
-            end,
-            lag: committed.zip(end).map(|(at, end)| (end - at).max(0)),
             member: member.map(|it| it.member.clone()),
             client_id: member.map(|it| it.client_id.clone()),
             host: member.map(|it| it.host.clone()),
-            stored: None,
-            unfinished: None,
-        });
+            ..Position::default()
+        };
+        positions.push((position, committed.map(Progress::at).unwrap_or_default()));
     }
-    Ok(positions)
+    positions
 }
 
-/// The partitions of a share group with their ends.
-fn shared_positions(client: &mut Client, name: &str) -> ClientResult<Vec<Position>> {
-    let (mut positions, mut ends) = (Vec::new(), KnownOffsets::default());
+fn shared_positions(client: &mut Client, name: &str) -> ClientResult<Vec<(Position, Progress)>> {
+    let mut positions = Vec::new();
     for (start, (lag, stored)) in shared::starts(client, name)? {
-        let end = end_of(client, &mut ends, start.topic.as_str(), start.partition)?;
-        positions.push(Position {
+        let progress = Progress::of_share(lag, &stored);
+        let position = Position {
             topic: start.topic.to_string(),
             partition: start.partition,
             committed: (start.offset >= 0).then_some(start.offset),
-            end,
-            lag: (lag >= 0).then_some(lag),
-            member: None,
-            client_id: None,
-            host: None,
             stored: Some(stored),
-            unfinished: None,
-        });
+            ..Position::default()
+        };
+        positions.push((position, progress));
     }
     Ok(positions)
 }
 
-/// The end of a partition; none when its topic is gone.
-fn end_of(
-    client: &mut Client,
-    ends: &mut KnownOffsets,
-    topic: &str,
-    partition: i32,
-) -> ClientResult<Option<i64>> {
-    let Ok(name) = TopicName::new(topic) else {
-        return Ok(None);
-    };
-    if let Some(end) = ends.get(client, (&name, PartitionIndex(partition)), LATEST) {
-        return Ok(Some(end.0));
+/// Without the partitions that are gone, or that the client may not describe.
+fn leaders(client: &mut Client, positions: &[(Position, Progress)]) -> ClientResult<Leaders> {
+    let names = Vec::from_iter(positions.iter().filter_map(|it| it.0.name()));
+    let mut all = Leaders::new();
+    for same in names.chunk_by(|a, b| a.0 == b.0) {
+        match client.topic(&same[0].0, IfMissing::Fail) {
+            Ok(topic) => all.extend(leaders_of([&topic])),
+            Err(ClientError::Refused { .. }) => {}
+            Err(error) => return Err(error),
+        }
     }
-    let exists = match client.topic(&name, IfMissing::Fail) {
-        Ok(topic) => topic
-            .partitions
-            .iter()
-            .any(|known| known.index.0 == partition),
-        Err(ClientError::Refused { .. }) => false,
-        Err(error) => return Err(error),
-    };
-    if !exists {
-        return Ok(None);
+    let known = names.iter().filter_map(|it| all.remove_entry(it));
+    Ok(known.into_btree())
+}
+
+impl Position {
+    fn name(&self) -> Option<PartitionName> {
+        let topic = TopicName::new(&self.topic).ok()?;
+        Some((topic, PartitionIndex(self.partition)))
     }
-    list_offset(client, &name, PartitionIndex(partition), LATEST).map(|end| Some(end.0))
 }

@@ -1,25 +1,25 @@
 //! The lag of many groups at once, and the groups that read a topic.
 //!
-//! A coordinator is asked about many groups in one request, and a leader about each partition once. Nothing is retried, and a broker
-//! that has not answered is not asked again, so that one bad node delays a list by one timeout.
+//! A coordinator is asked about many groups in one request, and a leader about each partition once. Nothing is retried.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use chronik_client::{Client, ClientError, ClientResult, described};
-use chronik_client_core::calls::{self, LATEST, PartitionName, ReadLimit, Topic, wire_group};
-use chronik_client_core::{Call, Target};
-use chronik_model::{IntoBTree, LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use chronik_client::{Client, ClientResult, described};
+use chronik_client_core::Call;
+use chronik_client_core::calls::{self, PartitionName, Topic, wire_group};
+use chronik_model::{IntoBTree, NodeId, PartitionIndex};
 use chronik_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 use chronik_protocol::share::DescribeShareGroupOffsetsRequest;
 use serde::Serialize;
 
 use super::describe::{of_classic, of_consumer};
-use super::{Group, ListedGroup};
+use super::progress::{Behind, Progress};
+use super::{Group, ListedGroup, shared, streams};
+use crate::brokers::{Brokers, Leaders, Logs};
 
 /// Only the offsets of so many groups are in memory at once.
 const GROUPS_PER_REQUEST: usize = 100;
-const PARTITIONS_PER_REQUEST: usize = 10_000;
 
 described! {
     /// A group in a list, with its lag.
@@ -28,8 +28,10 @@ described! {
         /// The group.
         #[serde(flatten)]
         pub listed: ListedGroup,
-        /// Records behind its committed offsets. Null if it has committed none, or a broker has not told.
+        /// Stored records that it has still to read. Null if that is not known of every partition.
         pub lag: Option<i64>,
+        /// Records that were deleted before it had read them, as far as that is known.
+        pub deleted_unread: Option<i64>,
     }
 }
 
@@ -59,27 +61,28 @@ pub fn lags(
     let mut lookup = Lookup {
         client,
         topics: topics.iter().map(|it| (it.name.as_str(), it)).into_btree(),
-        ends: BTreeMap::new(),
-        silent: BTreeSet::new(),
+        asked: Leaders::new(),
+        logs: Logs::new(),
+        brokers: Brokers::default(),
     };
     groups.sort_by(|a, b| batch_key(a).cmp(&batch_key(b)));
     let alike = groups.chunk_by(|a, b| batch_key(a) == batch_key(b));
     let mut found = Lags::default();
     for batch in alike.flat_map(|it| it.chunks(GROUPS_PER_REQUEST)) {
-        let told = lookup.lags(batch);
-        let assigned = topic.map(|it| lookup.assigned(batch, &it.name));
+        let told = lookup.progress(batch);
+        lookup.learn_logs(&told);
         for listed in batch {
             let partitions = told.get(&listed.group);
-            let lag = partitions.and_then(|it| sum(it));
-            let has_offsets = partitions.is_some_and(|it| !it.is_empty());
-            found.not_checked += usize::from(lag.is_none());
-            if has_offsets
-                || assigned
-                    .as_ref()
-                    .is_none_or(|it| it.contains(&listed.group))
-            {
-                let (listed, lag) = (listed.clone(), lag.filter(|_| has_offsets));
-                found.groups.push(GroupLag { listed, lag });
+            let all = partitions.into_iter().flatten();
+            let has_logs = all.clone().all(|(name, _)| lookup.logs.contains_key(name));
+            found.not_checked += usize::from(partitions.is_none() || !has_logs);
+            if topic.is_none() || partitions.is_some_and(|it| !it.is_empty()) {
+                let sum = Behind::sum(all.map(|(name, it)| it.behind(lookup.logs.get(name))));
+                found.groups.push(GroupLag {
+                    listed: listed.clone(),
+                    lag: sum.lag,
+                    deleted_unread: sum.deleted_unread,
+                });
             }
         }
     }
@@ -93,142 +96,132 @@ fn batch_key(group: &ListedGroup) -> (NodeId, Option<&str>) {
     (group.coordinator, group.r#type.as_deref())
 }
 
-/// `None` if any lag is unknown, because the rest would look like a small lag.
-fn sum(lags: &[Option<i64>]) -> Option<i64> {
-    (lags.iter()).try_fold(0_i64, |sum, it| Some(sum.saturating_add((*it)?)))
-}
-
-/// For each group whose offsets were told, the lag at each of them.
-type PartitionLags = BTreeMap<String, Vec<Option<i64>>>;
+/// For each group whose offsets and members were told, the partitions in which it has an offset or an assignment.
+type Told = BTreeMap<String, BTreeMap<PartitionName, Progress>>;
 
 struct Lookup<'a> {
     client: &'a mut Client,
     /// Offsets in other topics are ignored.
     topics: BTreeMap<&'a str, &'a Topic>,
-    /// The high watermarks that were asked for. `None` where no leader has told it.
-    ends: BTreeMap<PartitionName, Option<i64>>,
-    /// The brokers that have not answered.
-    silent: BTreeSet<NodeId>,
+    /// The partitions whose logs were asked for.
+    asked: Leaders,
+    logs: Logs,
+    brokers: Brokers,
 }
 
 impl Lookup<'_> {
-    fn lags(&mut self, batch: &[ListedGroup]) -> PartitionLags {
+    fn progress(&mut self, batch: &[ListedGroup]) -> Told {
         let ids = Vec::from_iter(batch.iter().map(|it| it.group.clone()));
-        match batch_key(&batch[0]) {
-            (node, Some(Group::SHARE)) => self.of_share_groups(node, &ids),
-            (node, _) => self.of_consumers(node, &ids),
+        let node = batch[0].coordinator;
+        if batch[0].r#type.as_deref() == Some(Group::SHARE) {
+            return self.of_share_groups(node, &ids);
         }
+        let mut told = self.of_consumers(node, &ids);
+        let active = (batch.iter()).filter(|it| it.state.as_deref() != Some("Empty"));
+        let active = Vec::from_iter(active);
+        let Some(groups) = self.with_members(&active) else {
+            told.retain(|id, _| !active.iter().any(|it| it.group == *id));
+            return told;
+        };
+        for group in groups {
+            let Some(partitions) = told.get_mut(&group.group) else {
+                continue;
+            };
+            let assigned = group.members.iter().flat_map(|it| &it.partitions);
+            for name in assigned.filter_map(|(topic, index)| self.name_of(topic, *index)) {
+                partitions.entry(name).or_default();
+            }
+        }
+        told
     }
 
-    fn of_consumers(&mut self, node: NodeId, ids: &[String]) -> PartitionLags {
-        let calls = self.ask(node, |client, broker| {
+    fn of_consumers(&mut self, node: NodeId, ids: &[String]) -> Told {
+        let client = &mut *self.client;
+        let calls = self.brokers.ask(node, |broker| {
             client.by_versions(&broker, |it| calls::fetch_offsets_of_groups(it, ids, false))
         });
         let answers = calls.iter().flatten().filter_map(|it| self.call(node, it));
-        let (mut committed, mut wanted) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut told = Told::new();
         for (group, offsets) in Vec::from_iter(answers.flatten()) {
             let Ok(offsets) = offsets.committed() else {
                 continue;
             };
             let offsets = offsets.iter().filter_map(|it| {
-                let topic = self.topics.get(it.topic.as_str())?;
-                let partition = topic.partition(PartitionIndex(it.partition))?;
-                let name = (topic.name.clone(), partition.index);
-                if !self.ends.contains_key(&name) {
-                    self.ends.insert(name.clone(), None);
-                    let of_leader = wanted.entry(partition.leader).or_default();
-                    of_leader.push((name.clone(), LeaderEpoch::NONE));
-                }
-                Some((name, it.offset))
+                Some((
+                    self.name_of(&it.topic, it.partition)?,
+                    Progress::at(it.offset),
+                ))
             });
-            committed.push((group, Vec::from_iter(offsets)));
+            told.insert(group, offsets.into_btree());
         }
-        for (leader, partitions) in wanted {
-            if let Some(leader) = leader {
-                self.learn_ends(leader, partitions);
-            }
-        }
-        let lag = |(name, offset)| Some(self.ends[&name]?.saturating_sub(offset).max(0));
-        (committed.into_iter())
-            .map(|(group, offsets)| (group, offsets.into_iter().map(lag).collect()))
-            .into_btree()
+        told
     }
 
-    fn learn_ends(&mut self, leader: NodeId, mut partitions: Vec<(PartitionName, LeaderEpoch)>) {
-        // A request names each topic once.
-        partitions.sort_unstable();
-        for part in partitions.chunks(PARTITIONS_PER_REQUEST) {
-            let call = calls::list_offsets(part, LATEST, ReadLimit::HighWatermark);
-            for (name, end) in self.call(leader, &call).unwrap_or_default() {
-                self.ends.insert(name, end.ok().map(|it| it.0));
-            }
-        }
-    }
-
-    /// Their coordinator computes the lag itself.
-    fn of_share_groups(&mut self, node: NodeId, ids: &[String]) -> PartitionLags {
+    fn of_share_groups(&mut self, node: NodeId, ids: &[String]) -> Told {
         let groups = (ids.iter()).flat_map(|it| calls::describe_share_offsets(it).groups);
         let groups = groups.collect();
         let answer = self.call(node, &DescribeShareGroupOffsetsRequest { groups });
         let groups = answer.into_iter().flat_map(|it| it.groups);
-        let lags = groups.filter(|it| it.error_code == 0).map(|group| {
-            let lags = (group.topics.iter())
-                .filter(|it| self.topics.contains_key(it.topic_name.as_str()))
-                .flat_map(|it| &it.partitions)
-                // The group has not begun in a partition without a start offset.
-                .map(|it| (it.error_code, if it.start_offset < 0 { 0 } else { it.lag }))
-                .map(|(code, lag)| (code == 0 && lag >= 0).then_some(lag));
-            (group.group_id, lags.collect())
-        });
-        lags.into_btree()
+        let mut told = Told::new();
+        for group in groups.filter(|it| it.error_code == 0) {
+            let partitions = told.entry(group.group_id).or_default();
+            for topic in &group.topics {
+                partitions.extend(topic.partitions.iter().filter_map(|it| {
+                    let name = self.name_of(&topic.topic_name, it.partition_index)?;
+                    Some((name, Progress::of_share(it.lag, &shared::stored(it))))
+                }));
+            }
+        }
+        told
     }
 
-    /// The groups with a member that reads the topic. A consumer need not commit, while share groups and streams groups always do.
-    fn assigned(&mut self, batch: &[ListedGroup], topic: &TopicName) -> BTreeSet<String> {
-        let active = (batch.iter()).filter(|it| it.state.as_deref() != Some("Empty"));
-        let ids = Vec::from_iter(active.map(|it| wire_group(&it.group)));
-        let groups: Vec<Group> = match batch_key(&batch[0]) {
-            _ if ids.is_empty() => Vec::new(),
-            (node, Some("classic") | None) => {
-                let answer = self.call(node, &DescribeGroupsRequest::default().with_groups(ids));
-                let groups = answer.iter().flat_map(|it| &it.groups);
-                groups.map(|it| of_classic(&it.group_id, it)).collect()
+    /// These groups of one type and coordinator, with their members. `None` if that does not answer.
+    fn with_members(&mut self, groups: &[&ListedGroup]) -> Option<Vec<Group>> {
+        let ids = Vec::from_iter(groups.iter().map(|it| wire_group(&it.group)));
+        Some(match groups.first().map(|it| batch_key(it)) {
+            Some((node, Some("classic") | None)) => {
+                let answer = self.call(node, &DescribeGroupsRequest::default().with_groups(ids))?;
+                Vec::from_iter(answer.groups.iter().map(|it| of_classic(&it.group_id, it)))
             }
-            (node, Some("consumer")) => {
+            Some((node, Some("consumer"))) => {
                 let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
-                let answer = self.call(node, &request);
-                let groups = answer.iter().flat_map(|it| &it.groups);
-                groups.map(|it| of_consumer(&it.group_id, it)).collect()
+                let answer = self.call(node, &request)?;
+                Vec::from_iter(answer.groups.iter().map(|it| of_consumer(&it.group_id, it)))
             }
-            (_, Some(_)) => Vec::new(),
-        };
-        let reads = |group: &Group| {
-            let mut partitions = group.members.iter().flat_map(|it| &it.partitions);
-            partitions.any(|it| it.0 == topic.as_str())
-        };
-        groups
-            .into_iter()
-            .filter(reads)
-            .map(|it| it.group)
-            .into_btree()
+            Some((node, Some(Group::STREAMS))) => {
+                let (client, mut all) = (&mut *self.client, Vec::new());
+                for it in groups {
+                    all.extend(
+                        self.brokers
+                            .ask(node, |_| streams::ask(client, &it.group))?,
+                    );
+                }
+                all
+            }
+            Some((_, Some(_))) | None => Vec::new(),
+        })
+    }
+
+    fn learn_logs(&mut self, told: &Told) {
+        let mut wanted = Leaders::new();
+        for name in told.values().flat_map(BTreeMap::keys) {
+            if !self.asked.contains_key(name) {
+                let partition = self.topics[name.0.as_str()].partition(name.1);
+                wanted.insert(name.clone(), partition.and_then(|it| it.leader));
+            }
+        }
+        self.logs.extend(self.brokers.logs(self.client, &wanted));
+        self.asked.extend(wanted);
+    }
+
+    /// `None` for a partition that is not there, or is ignored.
+    fn name_of(&self, topic: &str, index: i32) -> Option<PartitionName> {
+        let topic = self.topics.get(topic)?;
+        let partition = topic.partition(PartitionIndex(index))?;
+        Some((topic.name.clone(), partition.index))
     }
 
     fn call<C: Call>(&mut self, node: NodeId, call: &C) -> Option<C::Answer> {
-        self.ask(node, |client, broker| client.call(broker, call))
-    }
-
-    fn ask<T>(
-        &mut self,
-        node: NodeId,
-        ask: impl FnOnce(&mut Client, Target) -> ClientResult<T>,
-    ) -> Option<T> {
-        if self.silent.contains(&node) {
-            return None;
-        }
-        let answer = ask(self.client, Target::Broker(node));
-        if !matches!(answer, Ok(_) | Err(ClientError::Unsupported { .. })) {
-            self.silent.insert(node);
-        }
-        answer.ok()
+        self.brokers.call(self.client, node, call)
     }
 }

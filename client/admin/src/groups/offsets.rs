@@ -197,11 +197,7 @@ fn missed(ranges: &[&DeletedRange], offsets: &[CommittedOffset]) -> u64 {
 }
 
 /// The offset is negative where a share group has not begun.
-pub(super) fn stored(
-    client: &mut Client,
-    group: &str,
-    is_share: bool,
-) -> ClientResult<Vec<Committed>> {
+fn stored(client: &mut Client, group: &str, is_share: bool) -> ClientResult<Vec<Committed>> {
     if !is_share {
         return committed(client, group);
     }

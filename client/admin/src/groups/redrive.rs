@@ -218,9 +218,8 @@ impl Run<'_> {
                 let place = Move {
                     topic: topic.to_string(),
                     partition: index.0,
-                    committed: None,
                     new: next.0,
-                    result: "",
+                    ..Move::default()
                 };
                 commit(&self.redrive.progress_group(), &[place], self.client)?;
             }

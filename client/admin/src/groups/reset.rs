@@ -1,6 +1,7 @@
 //! Moves a group that nobody is a member of.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::str::FromStr;
 
 use chronik_client::{
@@ -13,8 +14,8 @@ use chronik_client_core::calls::{
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
-use super::offsets::stored;
-use super::{Committed, Group, describe, shared};
+use super::progress::Progress;
+use super::{Committed, Group, Stored, committed, describe, shared};
 use crate::known_offsets::KnownOffsets;
 
 /// A place in each partition: where a group goes, a reader starts, or a log is to begin.
@@ -155,7 +156,7 @@ impl FromStr for TopicSelection {
 
 described! {
     /// One partition and where the group goes.
-    #[derive(Debug, Serialize)]
+    #[derive(Debug, Default, Serialize)]
     pub struct Move {
         /// The topic.
         pub topic: String,
@@ -165,6 +166,12 @@ described! {
         pub committed: Option<i64>,
         /// Where the group goes on.
         pub new: i64,
+        /// Stored records that it gets from there on.
+        pub to_read: i64,
+        /// Those of them that it has read, finished or cancelled before. Null if it has committed nothing.
+        pub again: Option<i64>,
+        /// Unread, unfinished and waiting records that it will not get. Both are upper limits if a share group moves to between them.
+        pub skipped: Option<i64>,
         /// reset or dry run.
         pub result: &'static str,
     }
@@ -245,7 +252,10 @@ fn reset_selected(
         check_share(client, group)?;
     }
     let is_share = as_share || shared::ask(client, group)?.is_some();
-    let offsets = stored(client, group, is_share)?;
+    let (offsets, shares): (Vec<_>, Vec<_>) = match is_share {
+        true => shared::starts(client, group)?.into_iter().unzip(),
+        false => (committed(client, group)?, Vec::new()),
+    };
     let targets = select(client, &offsets)?;
     if targets.is_empty() {
         // Brokers answer with no offsets also for a group that is not there.
@@ -254,7 +264,7 @@ fn reset_selected(
             "group {group} has committed no offsets. Name its topics with --topic"
         )));
     }
-    let moves = plan(client, &offsets, targets, execute)?;
+    let moves = plan(client, (&offsets[..], &shares[..]), targets, execute)?;
     match (execute, is_share) {
         (true, true) => shared::alter(group, &moves, client)?,
         (true, false) => commit(group, &moves, client)?,
@@ -289,10 +299,10 @@ fn select(
     Ok(names.into_iter().map(|it| (it, to)).collect())
 }
 
-/// The new offsets are kept within what each partition has.
+/// The new offsets are kept within what each partition has. A share group has an entry in `shares` for each of its `offsets`.
 fn plan(
     client: &mut Client,
-    offsets: &[Committed],
+    (offsets, shares): (&[Committed], &[(i64, Stored)]),
     targets: Targets,
     execute: bool,
 ) -> ClientResult<Vec<Move>> {
@@ -315,15 +325,39 @@ fn plan(
         }
         let mut offset_at = |time_ms| known.require(client, (&topic, partition), time_ms);
         let (start, end) = (offset_at(EARLIEST)?, offset_at(LATEST)?);
+        let new = to.resolve(now_ms, from, offset_at)?.min(end).max(start).0;
+        let log = start.0..end.0;
+        let share = place.ok().and_then(|place| shares.get(place));
+        let unfinished = share.and_then(|(lag, stored)| {
+            let lag = Progress::of_share(*lag, stored).behind(Some(&log)).lag?;
+            Some(lag.saturating_add_unsigned(stored.waiting))
+        });
+        let (again, skipped) = from.map(|it| counts(it, unfinished, &log, new)).unzip();
         moves.push(Move {
             topic: topic.to_string(),
             partition: partition.0,
             committed: from,
-            new: to.resolve(now_ms, from, offset_at)?.min(end).max(start).0,
+            new,
+            to_read: log.end.saturating_sub(new).max(0),
+            again,
+            skipped,
             result: if execute { "reset" } else { "dry run" },
         });
     }
     Ok(moves)
+}
+
+/// [`Move::again`] and [`Move::skipped`]. A share group has only some `unfinished` records behind its start offset, and forgets which.
+fn counts(from: i64, unfinished: Option<i64>, log: &Range<i64>, new: i64) -> (i64, i64) {
+    let from = from.min(log.end).max(log.start);
+    let ahead = log.end.saturating_sub(from).max(0);
+    let unfinished = unfinished.map_or(ahead, |it| it.clamp(0, ahead));
+    let skipped = new.saturating_sub(from).clamp(0, unfinished);
+    let again = log
+        .end
+        .saturating_sub(new)
+        .saturating_sub(unfinished - skipped);
+    (again.max(0), skipped)
 }
 
 pub(super) fn commit(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {

@@ -176,7 +176,7 @@ pub(super) fn starts(
     let request = calls::describe_share_offsets(group);
     let answer = call_coordinator(client, group, &request, |answer| {
         let topics = answer.groups.iter().flat_map(|it| &it.topics);
-        let of_partitions = topics.flat_map(|it| &it.partitions).map(|it| it.error_code);
+        let of_partitions = topics.flat_map(|it| &it.partitions).map(error_of_start);
         answer
             .groups
             .iter()
@@ -194,7 +194,7 @@ pub(super) fn starts(
             let name = name.map_err(|error| ClientError::cannot(what, error))?;
             for partition in &topic.partitions {
                 check(
-                    partition.error_code,
+                    error_of_start(partition),
                     partition.error_message.as_deref(),
                     what,
                 )?;
@@ -211,7 +211,15 @@ pub(super) fn starts(
     Ok(found)
 }
 
-fn stored(partition: &DescribedPartition) -> Stored {
+/// With a start offset, an error is about the lag only.
+const fn error_of_start(partition: &DescribedPartition) -> i16 {
+    match partition.start_offset {
+        0.. => 0,
+        _ => partition.error_code,
+    }
+}
+
+pub(super) fn stored(partition: &DescribedPartition) -> Stored {
     let tag = partition.tags.get(&SUMMARY_TAG);
     let Some((summary, delay_ms)) = tag.and_then(|it| SummaryTag::decode(it).ok()) else {
         return Stored {

@@ -5,6 +5,7 @@ use std::slice;
 
 use chronik_admin::acls::{self, Acl};
 use chronik_admin::configs::{Alteration, ConfigResource};
+use chronik_admin::guard::Losses;
 use chronik_admin::quotas::{self, Entity};
 use chronik_admin::topics::{self, NewTopic};
 use chronik_admin::users::{self, Credential};
@@ -63,17 +64,36 @@ impl Change {
         }
     }
 
+    /// What it destroys, for people. Nothing if it is harmless.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`].
+    pub(super) fn losses(&self, client: &mut Client) -> ClientResult<Vec<String>> {
+        let losses = match self {
+            Self::Configure(name, edits) => alteration(name, edits).losses(client)?,
+            Self::AddPartitions(name, total) => {
+                Losses::of_partitions(client, slice::from_ref(name), *total)?
+            }
+            Self::DeleteTopic(name) => Losses::because(format!("topic {name} is deleted")),
+            Self::CreateTopic(..)
+            | Self::SetPassword(..)
+            | Self::DeleteCredential(_)
+            | Self::Limit(..)
+            | Self::CreateAcls(_)
+            | Self::DeleteAcls(_) => Losses::default(),
+        };
+        Ok(match losses.is_empty() {
+            true => Vec::new(),
+            false => losses.lines(),
+        })
+    }
+
     /// The promises that it takes away. A dry run shows those of a topic that exists among its effects.
     pub(super) fn warnings(&self, client: &mut Client, is_dry_run: bool) -> Vec<String> {
         if let Self::CreateTopic(name, new) = self {
             new.warnings(client, name)
         } else if let (Self::Configure(name, edits), false) = (self, is_dry_run) {
-            let alteration = Alteration {
-                resource: ConfigResource::Topic(name.clone()),
-                values: edits.clone(),
-                reverts: None,
-            };
-            alteration.warnings(client)
+            alteration(name, edits).warnings(client)
         } else {
             Vec::new()
         }
@@ -186,12 +206,7 @@ impl Change {
                     .try_for_each(|it| it.1)
             }
             (Self::Configure(name, edits), _) => {
-                let alteration = Alteration {
-                    resource: ConfigResource::Topic(name.clone()),
-                    values: edits.clone(),
-                    reverts: None,
-                };
-                alteration.send(client, validate_only)
+                alteration(name, edits).send(client, validate_only)
             }
             (Self::Limit(entity, edits), _) => {
                 let edits = Vec::from_iter(edits.iter().map(|(key, value)| (key.as_str(), *value)));
@@ -290,6 +305,14 @@ impl Change {
             Self::CreateAcls(new) => new.iter().map(|it| acl_line("create", it)).collect(),
             Self::DeleteAcls(old) => old.iter().map(|it| acl_line("delete", it)).collect(),
         }
+    }
+}
+
+pub(super) fn alteration(name: &TopicName, edits: &ConfigEdits) -> Alteration {
+    Alteration {
+        resource: ConfigResource::Topic(name.clone()),
+        values: edits.clone(),
+        reverts: None,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_admin::acls::{self, Acl, Selection};
+use chronik_admin::acls::{self, Acl, Caller, Selection};
 use chronik_admin::quotas::{self, Entity};
 use chronik_admin::words::Word;
 use chronik_admin::{own_topics, users};
@@ -11,7 +11,6 @@ use chronik_client::{BrokerError, Client, ClientResult, OrRefused};
 use chronik_model::{ErrorCode, TopicName};
 
 use super::Kind;
-use super::caller::Caller;
 
 /// Topics whose settings one request asks for.
 const AT_ONCE: usize = 200;

@@ -1,11 +1,10 @@
 //! What a plan would do to stored records, as the dry runs of `config set` and `topic delete` say it.
 
-use chronik_admin::configs::{Alteration, ConfigResource};
 use chronik_admin::topics;
 use chronik_client::{Client, ClientResult, described, plain};
 use serde::Serialize;
 
-use super::change::Change;
+use super::change::{Change, alteration};
 
 described! {
     /// What would become of the records of one topic.
@@ -22,12 +21,10 @@ impl Effect {
     /// `None` for a change that does nothing to records. A plan is worth showing also if this can not be learned.
     pub(super) fn of(change: &Change, client: &mut Client) -> Option<Self> {
         let (topic, lines): (_, ClientResult<_>) = if let Change::Configure(name, edits) = change {
-            let alteration = Alteration {
-                resource: ConfigResource::Topic(name.clone()),
-                values: edits.clone(),
-                reverts: None,
-            };
-            (name, alteration.dry_run(client).map(|it| it.lines()))
+            (
+                name,
+                alteration(name, edits).dry_run(client).map(|it| it.lines()),
+            )
         } else if let Change::DeleteTopic(name) = change {
             let deletion = topics::plan_deletion(client, std::slice::from_ref(name));
             let lines = |text: &str| text.trim_start().lines().map(str::to_owned).collect();

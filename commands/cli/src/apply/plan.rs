@@ -12,7 +12,7 @@ use chronik_model::{ErrorCode, IntoBTree, TopicName};
 use super::change::Change;
 use super::current::{Current, CurrentTopic};
 use super::mistakes::Mistakes;
-use super::settings::{is_same, may_delete_records};
+use super::settings::is_same;
 use super::wanted::{PasswordSource, Wanted, WantedTopic};
 use super::{ApplyArgs, Kind};
 use crate::report::count;
@@ -23,8 +23,6 @@ pub(super) struct Plan {
     pub(super) changes: Vec<Change>,
     /// What `--prune` would add.
     pub(super) kept: Vec<Change>,
-    /// Names the changes that may delete records.
-    losses: Vec<String>,
     /// The existing users whose passwords are replaced.
     replaced_passwords: Vec<String>,
     pub(super) notes: Vec<String>,
@@ -79,23 +77,14 @@ pub(super) fn plan(
 }
 
 impl Plan {
-    /// A sentence for each flag without which it must not be carried out.
-    pub(super) fn missing_flags(&self, args: &ApplyArgs) -> Vec<String> {
-        let mut missing = Vec::new();
-        if !args.accept_data_loss && !self.losses.is_empty() {
-            let what = self.losses.join(", ");
-            missing.push(format!(
-                "{what} may delete records, and needs --accept-data-loss"
-            ));
-        }
-        if !args.set_passwords && !self.replaced_passwords.is_empty() {
-            let users = self.replaced_passwords.join(", ");
-            missing.push(format!(
+    /// Says so if it must not be carried out without `--set-passwords`.
+    pub(super) fn missing_flag(&self, args: &ApplyArgs) -> Option<String> {
+        (!args.set_passwords && !self.replaced_passwords.is_empty()).then(|| {
+            format!(
                 "changing the mechanisms of {} replaces the password, and needs --set-passwords",
-                plain(&users)
-            ));
-        }
-        missing
+                plain(&self.replaced_passwords.join(", "))
+            )
+        })
     }
 }
 
@@ -134,7 +123,6 @@ impl Planner<'_> {
             let is_listed = self.wanted.topics.contains_key(name)
                 || self.is_unmanaged(Kind::Topics, name.as_str());
             if !is_listed && self.args.delete_unlisted.contains(&Kind::Topics) {
-                self.plan.losses.push(format!("deleting topic {name}"));
                 self.plan.changes.push(Change::DeleteTopic(name.clone()));
             }
         }
@@ -178,16 +166,6 @@ impl Planner<'_> {
             edits.extend(others);
         } else if !others.is_empty() {
             self.plan.kept.push(Change::Configure(name.clone(), others));
-        }
-        for (key, new) in &edits {
-            if old
-                .value(key)
-                .is_some_and(|it| may_delete_records(key, it, new.as_deref()))
-            {
-                self.plan
-                    .losses
-                    .push(format!("changing {key} of topic {name}"));
-            }
         }
         if !edits.is_empty() {
             self.plan
@@ -347,11 +325,8 @@ impl Planner<'_> {
     /// Refuses changes that their author could not undo, and names the denials that it may not have meant for itself.
     fn check_own_access(&mut self, new: &[Acl], deleted: &[Acl]) {
         let caller = &self.current.caller;
-        if caller.is_locked_out(&self.current.acls, new, deleted) {
-            self.mistakes.add(&ClientError::Usage(format!(
-                "these ACLs would lock you out: {} could not manage ACLs any more. Allow it alter on the cluster and deny it nothing there, or run this as another user",
-                plain(&caller.principals.join(" or "))
-            )));
+        if let Err(error) = caller.check(&self.current.acls, new, deleted) {
+            self.mistakes.add(&error);
         }
         let own = new
             .iter()
@@ -368,7 +343,7 @@ impl Planner<'_> {
     }
 
     fn keep_own_permissions(&mut self, deleted: &mut Vec<Acl>, is_deleting: bool) {
-        for principal in &self.current.caller.principals {
+        for principal in self.current.caller.principals() {
             let before = deleted.len();
             deleted.retain(|it| it.principal != *principal || it.permission != "allow");
             if is_deleting && deleted.len() < before {

@@ -38,31 +38,6 @@ pub(super) fn is_same(one: &str, other: &str) -> bool {
         || items(one) == items(other)
 }
 
-/// Whether records may go that would stay under the `old` value. `None` is the broker's default, which may be any value.
-pub(super) fn may_delete_records(key: &str, old: &str, new: Option<&str>) -> bool {
-    // A negative limit is none.
-    let limit = |text: &str| {
-        text.trim()
-            .parse::<i64>()
-            .ok()
-            .map(|it| if it < 0 { i64::MAX } else { it })
-    };
-    match key {
-        "retention.ms" | "retention.bytes" | "delete.retention.ms" | "min.compaction.lag.ms" => {
-            new.and_then(limit) < limit(old)
-        }
-        "cleanup.policy" => !items(new.unwrap_or("compact,delete")).is_subset(&items(old)),
-        "remote.storage.enable" => {
-            is_same(old, "true") && new.is_none_or(|it| !is_same(it, "true"))
-        }
-        // A partition without a leader then gets one that lacks records.
-        "unclean.leader.election.enable" => {
-            is_same(old, "false") && new.is_none_or(|it| !is_same(it, "false"))
-        }
-        _ => false,
-    }
-}
-
 fn items(list: &str) -> BTreeSet<&str> {
     list.split(',')
         .map(str::trim)

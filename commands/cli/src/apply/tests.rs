@@ -4,7 +4,7 @@ use chronik_admin::acls::Acl;
 use chronik_admin::quotas::Entity;
 use chronik_model::rng::Rng;
 
-use super::settings::{for_brokers, is_same, may_delete_records};
+use super::settings::{for_brokers, is_same};
 use super::{ApplyArgs, Current, Kind, Mistakes, Wanted, export, plan, yaml};
 
 /// How many steps make `current` equal to the text, or the mistake.
@@ -143,16 +143,4 @@ fn settings_are_compared_by_their_meaning() {
             && is_same("delete, compact", "compact,delete")
     );
     assert!(!is_same("9223372036854775807", "9223372036854775806"));
-    for (key, old, new, loses) in [
-        ("retention.ms", "10", Some("9"), true),
-        ("retention.ms", "10", Some("-1"), false),
-        ("retention.ms", "10", None, true),
-        ("retention.bytes", "-1", Some("10"), true),
-        ("cleanup.policy", "compact", Some("delete"), true),
-        ("cleanup.policy", "compact,delete", Some("compact"), false),
-        ("remote.storage.enable", "true", Some("false"), true),
-        ("local.retention.ms", "10", Some("9"), false),
-    ] {
-        assert_eq!(may_delete_records(key, old, new), loses, "{key} {new:?}");
-    }
 }

@@ -22,6 +22,9 @@ pub struct InputArgs {
     /// With `--format json`: give each record the present time, so that its retention begins anew.
     #[arg(long)]
     new_timestamps: bool,
+    /// With `--format json`: also write records that are older than the topic's retention.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -88,6 +91,11 @@ struct LineHeader {
 }
 
 impl InputArgs {
+    /// Whether records keep timestamps that must be within the topic's retention.
+    pub(super) fn guards_timestamps(self) -> bool {
+        self.is_json() && !self.new_timestamps && !self.yes
+    }
+
     pub(super) fn is_json(self) -> bool {
         self.format == Some(LineFormat::Json)
     }

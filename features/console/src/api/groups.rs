@@ -93,7 +93,8 @@ pub(crate) const DESCRIBE: Route = Route {
         COMMAND,
         fields! {
             has "assignor": Text, "Empty without members.";
-            has "lag": Integer, "Records in all its partitions, as their leaders say.";
+            may "lag": Integer, "Stored records that it has still to read. Null if that is not known of every partition.";
+            may "deleted_unread": Integer, "Records that were deleted before it had read them.";
             has "member_count": Integer, "How many members it has.";
             has "members": List(&GroupMember::SHAPE), "The first 200.";
             has "topics": List(&Text), "The topics of its partitions.";

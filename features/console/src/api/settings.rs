@@ -22,6 +22,8 @@ const OUTCOME: &[Field] = fields! {
     may "partitions": Integer, "Partitions that get another retention, cleanup policy or min.insync.replicas.";
     may "effect": Any, "What would be deleted, compacted or refused in them.";
     may "loses_records": Flag, "Whether records go that would stay, or nobody can tell.";
+    may "expiring_records": Integer, "Stored records that expire sooner than they would have.";
+    may "expiring_by_ms": Integer, "When the last of them expires, in ms since 1970.";
     may "unread": Any, "The groups that have not read all that would be deleted.";
     may "complete": Flag, "Whether every leader has answered.";
     may "not_answered": List(&Any), "The leaders that have not.";

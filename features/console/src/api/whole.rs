@@ -1,6 +1,6 @@
 //! One record with all its bytes, to be saved or written again. The pages have only its beginning.
 
-use chronik_admin::records;
+use chronik_admin::guard::Expiry;
 use chronik_client::shape::Field;
 use chronik_client::shape::Shape::{Flag, Integer, List, LongText, Text};
 use chronik_client::{
@@ -87,7 +87,7 @@ fn resend(call: &mut Call<'_>) -> Result<Value, Problem> {
         .on(&[to.as_str()]);
     let record = hit.record.view();
     let timestamp_ms = (!is_new).then_some(record.timestamp);
-    let warning = timestamp_ms.and_then(|ms| records::expiry_warning(&mut call.client, &to, ms));
+    let losses = Expiry::of(&mut call.client, &to)?.losses(timestamp_ms.unwrap_or(-1));
     let options = WriteOptions {
         partition: keeps_partition.then_some(hit.partition),
         ..WriteOptions::default()
@@ -103,7 +103,7 @@ fn resend(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = format!("{} | {}", consume(&hit), produce.line());
     Ok(merged([
         json!(writer.send_next()?),
-        json!({ "command": command, "warnings": Vec::from_iter(warning) }),
+        json!({ "command": command, "warnings": losses.lines() }),
     ]))
 }
 

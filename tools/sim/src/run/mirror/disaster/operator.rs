@@ -132,7 +132,8 @@ impl<'a> Operator<'a> {
         if is_tiered(&self.stand.desk(), site, topic) {
             return Ok(());
         }
-        let line = format!("config set --topic {topic} remote.storage.enable=true {settings}");
+        let line =
+            format!("config set --topic {topic} --yes remote.storage.enable=true {settings}");
         self.run(site, &line).map(drop)
     }
 

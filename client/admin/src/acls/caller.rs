@@ -1,22 +1,26 @@
-//! Whoever runs the command must be able to run it again, to undo a mistake.
+//! Whoever changes ACLs must be able to change them again, to undo a mistake.
 
 use std::collections::BTreeSet;
 
-use chronik_admin::acls::Acl;
-use chronik_admin::configs;
-use chronik_client::Client;
+use chronik_client::{Client, ClientError, ClientResult, plain};
 
-/// Who runs the command, as ACLs see it.
+use super::Acl;
+use crate::configs;
+
+/// Who asks, as ACLs see it.
 #[derive(Debug, Default)]
-pub(super) struct Caller {
+pub struct Caller {
     /// Its principal, or the usual ones for its login.
-    pub(super) principals: Vec<String>,
+    principals: Vec<String>,
     /// `None` if the cluster does not tell.
     is_super_user: Option<bool>,
+    /// `allow.everyone.if.no.acl.found`, if the cluster tells.
+    is_open_without_acls: bool,
 }
 
 impl Caller {
-    pub(super) fn of(client: &mut Client) -> Self {
+    /// Asks the cluster.
+    pub fn of(client: &mut Client) -> Self {
         let told = configs::own_principal(client);
         let is_super_user = told.as_ref().map(|it| it.1);
         let principals = match told {
@@ -30,16 +34,38 @@ impl Caller {
         Self {
             principals,
             is_super_user,
+            is_open_without_acls: is_super_user != Some(true) && is_open_without_acls(client),
         }
     }
 
-    pub(super) fn is_subject_of(&self, acl: &Acl) -> bool {
+    /// Its principal, or the usual ones for its login.
+    #[must_use]
+    pub fn principals(&self) -> &[String] {
+        &self.principals
+    }
+
+    /// Whether the ACL applies to it.
+    #[must_use]
+    pub fn is_subject_of(&self, acl: &Acl) -> bool {
         let is_named = |it: &String| acl.principal == *it || acl.principal == "User:*";
         self.is_super_user != Some(true) && self.principals.iter().any(is_named)
     }
 
-    /// Whether it can manage ACLs now, and can not after these changes.
-    pub(super) fn is_locked_out(&self, now: &BTreeSet<Acl>, new: &[Acl], deleted: &[Acl]) -> bool {
+    /// Refuses changes after which it could not manage ACLs any more. `now` are those before them.
+    ///
+    /// # Errors
+    /// [`ClientError::Usage`], which says what to do.
+    pub fn check(&self, now: &BTreeSet<Acl>, new: &[Acl], deleted: &[Acl]) -> ClientResult<()> {
+        if !self.is_locked_out(now, new, deleted) {
+            return Ok(());
+        }
+        Err(ClientError::Usage(format!(
+            "this change of ACLs would lock you out: {} could not manage ACLs any more. Allow it alter on the cluster and deny it nothing there, or run this as another user",
+            plain(&self.principals.join(" or "))
+        )))
+    }
+
+    fn is_locked_out(&self, now: &BTreeSet<Acl>, new: &[Acl], deleted: &[Acl]) -> bool {
         let of_cluster = |it: &&Acl| it.resource_type == "cluster";
         let before = Vec::from_iter(now.iter().filter(of_cluster));
         let staying = before.iter().copied().filter(|it| !deleted.contains(it));
@@ -49,6 +75,7 @@ impl Caller {
             true => {
                 self.is_super_user == Some(false) && !after.is_empty() && !self.may_manage(&after)
             }
+            false if after.is_empty() && self.is_open_without_acls => false,
             false => self.may_manage(&before) && !self.may_manage(&after),
         }
     }
@@ -63,4 +90,13 @@ impl Caller {
         !own.clone().any(denies)
             && own.any(|it| it.permission == "allow" && matches!(it.operation, "all" | "alter"))
     }
+}
+
+fn is_open_without_acls(client: &mut Client) -> bool {
+    let node = client.nodes().unwrap_or_default().into_iter().next();
+    let entries = node.and_then(|it| configs::of_broker(client, it).ok());
+    entries
+        .into_iter()
+        .flatten()
+        .any(|it| it.key == "allow.everyone.if.no.acl.found" && it.value.as_deref() == Some("true"))
 }

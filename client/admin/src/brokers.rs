@@ -1,0 +1,137 @@
+//! Questions to many brokers, and to the leaders of many partitions.
+//!
+//! A broker that has not answered is not asked again, so that one bad node costs one timeout.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use chronik_client::{Client, ClientError, ClientResult, list_offset};
+use chronik_client_core::calls::{self, EARLIEST, LATEST, PartitionName, ReadLimit, Topic};
+use chronik_client_core::{Call, Target};
+use chronik_model::{IntoBTree, LeaderEpoch, NodeId, PartitionIndex, TopicName};
+
+const PARTITIONS_PER_REQUEST: usize = 10_000;
+/// ListOffsets for the record with the largest timestamp (KIP-734).
+const MAX_TIMESTAMP: i64 = -3;
+
+/// Partitions, each with its leader if it has one.
+pub(crate) type Leaders = BTreeMap<PartitionName, Option<NodeId>>;
+/// From the log start offset to the high watermark. A partition whose leader has not told them is left out.
+pub(crate) type Logs = BTreeMap<PartitionName, Range<i64>>;
+
+/// Remembers which brokers have not answered.
+#[derive(Debug, Default)]
+pub(crate) struct Brokers {
+    silent: BTreeSet<NodeId>,
+}
+
+/// All partitions of these topics.
+pub(crate) fn leaders_of<'a>(topics: impl IntoIterator<Item = &'a Topic>) -> Leaders {
+    let mut leaders = Leaders::new();
+    for topic in topics {
+        for partition in &topic.partitions {
+            leaders.insert((topic.name.clone(), partition.index), partition.leader);
+        }
+    }
+    leaders
+}
+
+impl Brokers {
+    /// Nothing is retried.
+    pub(crate) fn logs(&mut self, client: &mut Client, leaders: &Leaders) -> Logs {
+        // The start comes first, or it could pass the end.
+        let starts = self.offsets(client, leaders, EARLIEST);
+        let ends = self.offsets(client, leaders, LATEST);
+        let logs = starts.into_iter().filter_map(|(name, (start, _))| {
+            let end = ends.get(&name)?.0;
+            Some((name, start..end))
+        });
+        logs.into_btree()
+    }
+
+    /// It follows leaders that have moved, until the first does not answer. It does not wait for a partition without a leader.
+    pub(crate) fn logs_with_retries(&mut self, client: &mut Client, leaders: &Leaders) -> Logs {
+        let mut logs = self.logs(client, leaders);
+        for (name, leader) in leaders {
+            if leader.is_none() || logs.contains_key(name) {
+                continue;
+            }
+            let mut offset = |time| list_offset(client, &name.0, name.1, time).map(|it| it.0);
+            let Ok(log) = offset(EARLIEST).and_then(|start| Ok(start..offset(LATEST)?)) else {
+                break;
+            };
+            logs.insert(name.clone(), log);
+        }
+        logs
+    }
+
+    /// The largest timestamp in these partitions, in ms since 1970. `None` unless each tells one.
+    pub(crate) fn newest_ms(&mut self, client: &mut Client, leaders: &Leaders) -> Option<i64> {
+        let told = self.offsets(client, leaders, MAX_TIMESTAMP);
+        let times = Vec::from_iter(told.into_values().map(|it| it.1).filter(|ms| *ms >= 0));
+        let is_complete = times.len() == leaders.len();
+        times.into_iter().max().filter(|_| is_complete)
+    }
+
+    pub(crate) fn call<C: Call>(
+        &mut self,
+        client: &mut Client,
+        node: NodeId,
+        call: &C,
+    ) -> Option<C::Answer> {
+        self.ask(node, |broker| client.call(broker, call))
+    }
+
+    pub(crate) fn ask<T>(
+        &mut self,
+        node: NodeId,
+        ask: impl FnOnce(Target) -> ClientResult<T>,
+    ) -> Option<T> {
+        if self.silent.contains(&node) {
+            return None;
+        }
+        let answer = ask(Target::Broker(node));
+        if !matches!(
+            answer,
+            Ok(_) | Err(ClientError::Unsupported { .. } | ClientError::Refused { .. })
+        ) {
+            self.silent.insert(node);
+        }
+        answer.ok()
+    }
+
+    /// The offsets for `time`, each with its timestamp.
+    fn offsets(
+        &mut self,
+        client: &mut Client,
+        leaders: &Leaders,
+        time: i64,
+    ) -> BTreeMap<PartitionName, (i64, i64)> {
+        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+        for (name, leader) in leaders {
+            if let Some(leader) = leader {
+                let asked = (name.clone(), LeaderEpoch::NONE);
+                by_leader.entry(*leader).or_default().push(asked);
+            }
+        }
+        let mut topics = Vec::new();
+        for (leader, partitions) in by_leader {
+            for part in partitions.chunks(PARTITIONS_PER_REQUEST) {
+                let call = calls::list_offsets(part, time, ReadLimit::HighWatermark);
+                let answer = self.call(client, leader, call.request());
+                topics.extend(answer.into_iter().flat_map(|it| it.topics));
+            }
+        }
+        let mut found = BTreeMap::new();
+        for topic in topics {
+            let Ok(name) = TopicName::new(topic.name.as_str()) else {
+                continue;
+            };
+            for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
+                let partition = (name.clone(), PartitionIndex(it.partition_index));
+                found.insert(partition, (it.offset, it.timestamp));
+            }
+        }
+        found
+    }
+}

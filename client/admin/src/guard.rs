@@ -1,0 +1,173 @@
+//! The guard against changes that destroy records as a side effect. Commands, `apply` and the console all ask here.
+//!
+//! It looks ahead: a record counts if it goes sooner than it would have, and not only if it goes now. What nobody can tell counts
+//! too. The caller skips the guard for somebody who has said `--yes`.
+
+mod defaults;
+mod limits;
+mod settings;
+
+use chronik_client::{Client, ClientError, ClientResult, IfMissing, now_ms, plain};
+use chronik_model::{TopicName, calendar};
+
+use self::limits::Settings;
+pub(crate) use self::settings::{is_guarded, of_settings};
+use crate::brokers::{Brokers, Leaders, Logs, leaders_of};
+use crate::configs::words;
+use crate::groups::Unread;
+use crate::tables::EnabledTable;
+use crate::topics;
+
+/// Most reasons that a text names.
+const NAMED_REASONS: usize = 10;
+/// Kafka's default of `retention.ms`.
+const USUAL_RETENTION_MS: i64 = 7 * 86_400_000;
+
+/// What a change would destroy as a side effect.
+#[derive(Debug, Default)]
+pub struct Losses {
+    /// For people. Empty if the change is harmless.
+    pub reasons: Vec<String>,
+    /// Stored records that expire sooner than they would have, counted in offsets.
+    pub expiring_records: u64,
+    /// When the last of them expires, in ms since 1970, if the leaders tell.
+    pub expiring_by_ms: Option<i64>,
+    /// Who has not read them, or those that a size limit deletes at once.
+    pub unread: Unread,
+}
+
+/// When the records of a topic expire, for a writer that brings its own timestamps.
+#[derive(Debug)]
+pub struct Expiry {
+    topic: TopicName,
+    /// `None` if no timestamp of a writer makes a record expire.
+    retention_ms: Option<i64>,
+    is_known: bool,
+}
+
+impl Losses {
+    /// For one reason.
+    #[must_use]
+    pub fn because(reason: String) -> Self {
+        Self {
+            reasons: vec![reason],
+            ..Self::default()
+        }
+    }
+
+    /// Of giving topics `count` partitions in all, which moves their keys. A change that the cluster refuses loses nothing.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`].
+    pub fn of_partitions(
+        client: &mut Client,
+        names: &[TopicName],
+        count: i32,
+    ) -> ClientResult<Self> {
+        let mut losses = Self::default();
+        let tables = EnabledTable::all_of(client, names)?;
+        for (name, settings) in names.iter().zip(Settings::read(client, names)?) {
+            let is_upsert = tables.iter().any(|it| it.topic() == name && it.is_upsert());
+            let why = match settings.map(|it| it.has_policy("compact")) {
+                Some(true) => {
+                    "is compacted, and its keys move to other partitions: their old values stay, and no later value or tombstone removes them"
+                }
+                _ if is_upsert => {
+                    "has an upsert table, and its keys move to other partitions: if that table is rebuilt, only timestamps tell it which record of a key is the newest"
+                }
+                Some(false) => continue,
+                None => "may be compacted, and you may not read its settings",
+            };
+            let checked = topics::add_partitions(client, std::slice::from_ref(name), count, true)?;
+            let is_refused = |error: &ClientError| !error.is_transient();
+            if checked
+                .iter()
+                .any(|it| it.1.as_ref().is_err_and(is_refused))
+            {
+                continue;
+            }
+            let leaders = leaders_of([&client.topic(name, IfMissing::Fail)?]);
+            let logs = Brokers::default().logs_with_retries(client, &leaders);
+            let has_records = records_in(&leaders, &logs) != Some(0);
+            (losses.reasons).extend(has_records.then(|| format!("{name} {why}")));
+        }
+        Ok(losses)
+    }
+
+    /// Whether the change is harmless.
+    #[must_use]
+    pub const fn is_empty(&self) -> bool {
+        self.reasons.is_empty()
+    }
+
+    /// For people: the reasons, and who would miss records.
+    #[must_use]
+    pub fn lines(&self) -> Vec<String> {
+        let (named, more) = self.reasons.split_at(self.reasons.len().min(NAMED_REASONS));
+        let mut lines = Vec::from_iter(named.iter().map(|it| plain(it).into_owned()));
+        lines.extend((!more.is_empty()).then(|| format!("and {} more", more.len())));
+        lines.extend(self.unread.lines());
+        lines
+    }
+
+    /// Lets only a harmless change pass.
+    ///
+    /// # Errors
+    /// [`ClientError::No`], which says what would be lost.
+    pub fn check(&self) -> ClientResult<()> {
+        match self.refusal() {
+            Some(why) => Err(ClientError::No(format!("nothing was changed: {why}"))),
+            None => Ok(()),
+        }
+    }
+
+    /// What [`Self::check`] says, for a caller that has more to refuse.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        (!self.is_empty())
+            .then(|| format!("{}. To accept that, add --yes", self.lines().join("; ")))
+    }
+}
+
+impl Expiry {
+    /// A client that may not read the topic's settings goes by Kafka's default.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`].
+    pub fn of(client: &mut Client, topic: &TopicName) -> ClientResult<Self> {
+        let settings = Settings::read(client, std::slice::from_ref(topic))?;
+        let settings = settings.into_iter().flatten().next();
+        Ok(Self {
+            topic: topic.clone(),
+            retention_ms: (settings.as_ref()).map_or(Some(USUAL_RETENTION_MS), Settings::expiry_ms),
+            is_known: settings.is_some(),
+        })
+    }
+
+    /// Of writing a record with this timestamp. -1 stands for none.
+    #[must_use]
+    pub fn losses(&self, timestamp_ms: i64) -> Losses {
+        let is_over = |ms: &i64| (0..now_ms().saturating_sub(*ms)).contains(&timestamp_ms);
+        let Some(retention_ms) = self.retention_ms.filter(is_over) else {
+            return Losses::default();
+        };
+        let (topic, time) = (&self.topic, calendar::format(timestamp_ms));
+        let limit = words::time(retention_ms.unsigned_abs());
+        Losses::because(match self.is_known {
+            true => format!(
+                "a record of {time} is older than retention.ms of {topic} ({limit}), so it may be deleted before anybody reads it"
+            ),
+            false => format!(
+                "a record of {time} is older than the usual retention.ms ({limit}), and you may not read that of {topic}"
+            ),
+        })
+    }
+}
+
+/// Counted in offsets. `None` unless every leader has told.
+fn records_in(leaders: &Leaders, logs: &Logs) -> Option<u64> {
+    leaders.keys().try_fold(0_u64, |sum, name| {
+        let log = logs.get(name)?;
+        Some(sum.saturating_add(log.end.abs_diff(log.start)))
+    })
+}

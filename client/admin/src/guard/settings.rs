@@ -1,0 +1,253 @@
+//! What a change of settings does to the records of each topic that it reaches.
+
+use chronik_client::{Client, ClientResult, IfMissing, Topic, now_ms};
+use chronik_model::config::{ConfigKey, topic_key};
+use chronik_model::{TopicName, calendar};
+use chronik_status::config::{DeletedRange, DryRun};
+
+use super::limits::{Harm, KEYS, Settings};
+use super::{Losses, defaults, records_in};
+use crate::brokers::{Brokers, Leaders, Logs, leaders_of};
+use crate::configs::{Alteration, ConfigResource, words};
+use crate::groups;
+
+/// A key of topics, and the value that it has before and after the change where the change reaches.
+struct Edit {
+    key: &'static str,
+    old: Option<String>,
+    new: Option<String>,
+}
+
+/// A topic that keeps less after the change.
+struct Harmed {
+    name: TopicName,
+    leaders: Leaders,
+    /// How long it keeps records now, in ms.
+    retention_ms: Option<i64>,
+    harm: Vec<Harm>,
+}
+
+/// Whether the change has a key that can destroy records.
+pub(crate) fn is_guarded(alteration: &Alteration) -> bool {
+    let mut keys = alteration.values.iter();
+    keys.any(|(key, _)| guarded_key(&alteration.resource, key).is_some())
+}
+
+/// `plan` has the values that count after the change, and what the next check of retention would delete.
+///
+/// # Errors
+/// Those of [`Client::call`].
+pub(crate) fn of_settings(
+    client: &mut Client,
+    alteration: &Alteration,
+    plan: &DryRun,
+) -> ClientResult<Losses> {
+    let (resource, mut losses) = (&alteration.resource, Losses::default());
+    let edits = edits(client, alteration, plan);
+    if edits.is_empty() {
+        return Ok(losses);
+    }
+    let harmed = harmed(client, (resource, plan), &edits, &mut losses.reasons)?;
+    let (mut brokers, mut leaders) = (Brokers::default(), Leaders::new());
+    leaders.extend(harmed.iter().flat_map(|it| it.leaders.clone()));
+    let logs = brokers.logs_with_retries(client, &leaders);
+    let (mut ranges, mut last_ms) = (plan.deleted.clone(), Vec::new());
+    for mut topic in harmed {
+        let records = records_in(&topic.leaders, &logs);
+        if records == Some(0) {
+            continue;
+        }
+        (topic.leaders).retain(|name, _| logs.get(name).is_none_or(|it| !it.is_empty()));
+        let mut by_ms = None;
+        if let Some(Harm::Expires(age_ms)) =
+            topic.harm.iter().find(|it| matches!(it, Harm::Expires(_)))
+        {
+            let newest_ms = brokers.newest_ms(client, &topic.leaders);
+            by_ms = newest_ms
+                .zip(*age_ms)
+                .map(|(at, age)| at.saturating_add(age));
+            last_ms.push(by_ms);
+            ranges.retain(|it| it.topic != topic.name.as_str());
+            ranges.extend(topic.ranges(&logs));
+            losses.expiring_records = losses.expiring_records.saturating_add(records.unwrap_or(0));
+        }
+        losses.reasons.extend(topic.reasons(records, by_ms));
+    }
+    if losses.is_empty() && plan.effect.loses_records() {
+        let reason = "the brokers would delete or compact records that stay without the change";
+        losses.reasons.push(reason.to_owned());
+    }
+    let last_ms: Option<Vec<i64>> = last_ms.into_iter().collect();
+    losses.expiring_by_ms = last_ms.and_then(|it| it.into_iter().max());
+    losses.unread = groups::unread(client, &ranges);
+    // No broker names the offsets of a topic whose settings the client may not read.
+    if (plan.deleted.len() as u64) < plan.effect.deleting_partitions {
+        losses.unread.incomplete = Some("the brokers do not name all partitions".to_owned());
+    }
+    Ok(losses)
+}
+
+/// The key of topics that `key` of the resource is, or gives its default to.
+fn guarded_key(resource: &ConfigResource, key: &str) -> Option<&'static ConfigKey> {
+    let mut keys = KEYS.into_iter().filter_map(topic_key);
+    match resource {
+        ConfigResource::Topic(_) => keys.find(|it| it.name == key),
+        ConfigResource::Broker(_) | ConfigResource::BrokerDefault => {
+            keys.find(|it| it.synonyms.iter().any(|it| it.name == key))
+        }
+        ConfigResource::BrokerLogger(_)
+        | ConfigResource::Group(_)
+        | ConfigResource::Subscription(_) => None,
+    }
+}
+
+fn edits(client: &mut Client, alteration: &Alteration, plan: &DryRun) -> Vec<Edit> {
+    let resource = &alteration.resource;
+    let changes = plan.keys.iter();
+    let changes =
+        Vec::from_iter(changes.filter_map(|it| Some((guarded_key(resource, &it.key)?, it))));
+    let defaults = match resource {
+        ConfigResource::Broker(_) | ConfigResource::BrokerDefault if !changes.is_empty() => {
+            Some(defaults::before_and_after(client, alteration, plan))
+        }
+        ConfigResource::Topic(_)
+        | ConfigResource::Broker(_)
+        | ConfigResource::BrokerDefault
+        | ConfigResource::BrokerLogger(_)
+        | ConfigResource::Group(_)
+        | ConfigResource::Subscription(_) => None,
+    };
+    let edits = changes.into_iter().map(|(key, change)| {
+        let [old, new] = match &defaults {
+            Some(both) => both.each_ref().map(|it| it.get(key.name).cloned()),
+            None => [change.old.clone(), change.new.clone()],
+        };
+        let key = key.name;
+        Edit { key, old, new }
+    });
+    edits.collect()
+}
+
+/// Topics about which nothing can be learned are added to `reasons`.
+fn harmed(
+    client: &mut Client,
+    (resource, plan): (&ConfigResource, &DryRun),
+    edits: &[Edit],
+    reasons: &mut Vec<String>,
+) -> ClientResult<Vec<Harmed>> {
+    let is_own = matches!(resource, ConfigResource::Topic(_));
+    let names = match resource {
+        ConfigResource::Topic(name) => vec![name.clone()],
+        ConfigResource::Broker(_)
+        | ConfigResource::BrokerDefault
+        | ConfigResource::BrokerLogger(_)
+        | ConfigResource::Group(_)
+        | ConfigResource::Subscription(_) => {
+            Vec::from_iter(client.all_topics()?.into_iter().map(|it| it.name))
+        }
+    };
+    let (mut harmed, mut reached, mut is_any_hidden) = (Vec::new(), 0, false);
+    for (name, old) in names.iter().zip(Settings::read(client, &names)?) {
+        let Some(old) = old else {
+            is_any_hidden = true;
+            continue;
+        };
+        let own = Vec::from_iter(edits.iter().filter(|it| is_own || old.inherits(it.key)));
+        let mut new = old.clone();
+        own.iter().for_each(|it| new.set(it.key, it.new.as_deref()));
+        let harm = old.harm(&new);
+        if own.is_empty() || (is_own && harm.is_empty()) {
+            continue;
+        }
+        // Without Describe on it, a topic's records can not be counted.
+        let Ok(topic) = client.topic(name, IfMissing::Fail) else {
+            is_any_hidden = true;
+            continue;
+        };
+        reached += topic.partitions.len() as u64;
+        harmed.extend((!harm.is_empty()).then(|| Harmed::new(&topic, &old, harm)));
+    }
+    if (is_any_hidden || (!is_own && reached < plan.partitions)) && may_harm_any(edits) {
+        let reason = "records may go sooner in a topic that you may not describe";
+        reasons.push(reason.to_owned());
+    }
+    Ok(harmed)
+}
+
+/// Whether the edits harm a topic whose other settings are not known.
+fn may_harm_any(edits: &[Edit]) -> bool {
+    let (mut old, mut new) = (Settings::default(), Settings::default());
+    for edit in edits {
+        old.set(edit.key, edit.old.as_deref());
+        new.set(edit.key, edit.new.as_deref());
+    }
+    edits.iter().any(|it| it.old.is_none()) || !old.harm(&new).is_empty()
+}
+
+impl Harmed {
+    fn new(topic: &Topic, old: &Settings, harm: Vec<Harm>) -> Self {
+        Self {
+            name: topic.name.clone(),
+            leaders: leaders_of([topic]),
+            retention_ms: old.retention("retention.ms"),
+            harm,
+        }
+    }
+
+    /// All its records.
+    fn ranges(&self, logs: &Logs) -> Vec<DeletedRange> {
+        let ranges = self.leaders.keys().filter_map(|name| {
+            let log = logs.get(name)?;
+            Some(DeletedRange {
+                topic: self.name.to_string(),
+                partition: name.1.0,
+                start: log.start,
+                new_start: log.end,
+            })
+        });
+        ranges.collect()
+    }
+
+    /// `by_ms` is when the last of its records expires.
+    fn reasons(&self, records: Option<u64>, by_ms: Option<i64>) -> Vec<String> {
+        let records = records.map_or_else(
+            || "the records".to_owned(),
+            |it| format!("the {}", words::count(it, "record")),
+        );
+        let reason = |harm: &Harm| {
+            let fate = match *harm {
+                Harm::Expires(Some(age_ms)) => self.expiry(age_ms, by_ms),
+                Harm::Trims(Some(bytes)) => format!(
+                    "go, oldest first, once a partition has more than {}",
+                    words::size(bytes.unsigned_abs())
+                ),
+                Harm::Expires(None) | Harm::Trims(None) => {
+                    "get a retention that the broker does not tell".to_owned()
+                }
+                Harm::Other(fate) => fate.to_owned(),
+            };
+            format!("{records} of {} {fate}", self.name)
+        };
+        self.harm.iter().map(reason).collect()
+    }
+
+    fn expiry(&self, age_ms: i64, by_ms: Option<i64>) -> String {
+        let time = |ms: i64| words::time(ms.unsigned_abs());
+        let before = match self.retention_ms.filter(|it| *it < i64::MAX) {
+            Some(ms) => format!("instead of {}", time(ms)),
+            None => "instead of never".to_owned(),
+        };
+        let last = match by_ms.map(|it| (it, it.saturating_sub(now_ms()))) {
+            Some((_, ..=0)) => ", all of them at once".to_owned(),
+            Some((at_ms, left_ms)) => {
+                format!(
+                    ", the last in {} ({})",
+                    time(left_ms),
+                    calendar::format(at_ms)
+                )
+            }
+            None => String::new(),
+        };
+        format!("expire after {} {before}{last}", time(age_ms))
+    }
+}
