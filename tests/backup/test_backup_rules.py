@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from backup.backups import backup, orders, produce
+from backup.backups import backup, orders, produce, refusal
 from security.acls import AUTHORIZER, EVERY_ACL, PREFIXED, Acl, grant
 from security.quotas import alter, described
 from support.admin import create_topic
@@ -41,7 +41,8 @@ def test_acls_and_quotas_come_back_where_they_touch_nothing_else(new_broker, tmp
 
         # The first ACL on the cluster takes all other rights on it away.
         grant(admin, Acl("ANONYMOUS", "DescribeConfigs", "Cluster"))
-        lacking = backup("create", tmp_path, brokers=source.bootstrap)
+        assert "--allow-denied" in refusal(1, "create", tmp_path, brokers=source.bootstrap)
+        lacking = backup("create", tmp_path, "--allow-denied", brokers=source.bootstrap)
         (note,) = lacking["notes"]
         assert "no ACLs" in note and report["complete"] and not lacking["complete"]
         assert "no ACLs" in str(backup("list", tmp_path))

@@ -65,7 +65,7 @@ def check_commands_and_backups(source: Broker, started, place, settings: dict[st
     one, other = Writer(source, "one"), Writer(source, "other")
     one.begin("first", offset=1).commit()
     one.begin("aborted", offset=2).abort()
-    # The marker of "second" comes behind the record of "open", so the first snapshot has the record without its marker.
+    # The marker of "second" and all of "behind" come behind the record of "open".
     one.begin("second")
     other.begin("open", offset=3)
     one.commit()
@@ -81,25 +81,25 @@ def check_commands_and_backups(source: Broker, started, place, settings: dict[st
 
     backup("create", place, brokers=source.bootstrap)
     (topic,) = read_snapshot(place, 1)["topics"]
-    assert (topic["name"], topic["partitions"][0]["end"]) == ("orders", 5)
-    assert topic["partitions"][0]["held_back"] >= 3
+    (partition,) = topic["partitions"]
+    assert (topic["name"], partition["stable_end"], partition["end"], partition["held_back"]) == ("orders", 5, 9, 1)
     assert "__transaction_state" in refusal(
         2, "create", place, "--topic", "__transaction_state", brokers=source.bootstrap
     )
-    assert backup("drill", place)["records"] == 2
+    assert backup("drill", place)["records"] == 3
 
     target = started(settings)
     backup("restore", place, brokers=target.bootstrap)
-    assert words(target) == words(target, "--isolation-level", "read_committed") == ["first", "second"]
+    assert words(target) == words(target, "--isolation-level", "read_committed") == ["first", "second", "behind"]
     assert committed(target.bootstrap, "billing") == {("orders", 0): (1, "")}
     # A new cluster may hand out the same producer ids again. An abort must not reach back into restored records.
     for name in ("one", "other"):
         Writer(target, name).begin("refused").abort()
     Writer(target, "one").begin("new").commit()
-    wait_for_committed(target, ["first", "second", "new"])
+    wait_for_committed(target, ["first", "second", "behind", "new"])
     target.kill9()
     target.start()
-    wait_for_committed(target, ["first", "second", "new"])
+    wait_for_committed(target, ["first", "second", "behind", "new"])
 
     # The next snapshot begins with the record that is aborted now.
     other.abort()
@@ -125,7 +125,7 @@ def test_a_compacted_topic_comes_back_and_is_compacted_again(started, tmp_path):
     for word in ("twice", "twice"):
         one.begin(word).commit()
     one.begin("twice").abort()
-    # A committed record without its marker, and then an aborted one as the last below the open transaction.
+    # A committed record whose marker comes behind an open transaction, and an aborted one as the last below that.
     one.begin("unmarked")
     Writer(source, "third").begin("aborted").abort()
     other.begin("open")

@@ -83,7 +83,8 @@ def test_without_cluster_action_a_backup_has_start_offsets(new_broker, topic: st
     grant(admin, Acl("ANONYMOUS", "DescribeConfigs", "Cluster"), Acl("ANONYMOUS", "Describe", "Cluster"))
     admin.close()
 
-    (note,) = backup("create", tmp_path / "b", brokers=source.bootstrap)["notes"]
+    assert "ClusterAction" in refusal(1, "create", tmp_path / "b", brokers=source.bootstrap)
+    (note,) = backup("create", tmp_path / "b", "--allow-denied", brokers=source.bootstrap)["notes"]
 
     assert "only its start offsets" in note and "ClusterAction" in note
     member.vanish()

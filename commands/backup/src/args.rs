@@ -59,9 +59,12 @@ pub struct CreateArgs {
     /// Most bytes per second to read from the cluster (500K, 50M).
     #[arg(long, value_parser = parse_rate, value_name = "BYTES")]
     pub(crate) rate: Option<u64>,
-    /// Write the snapshot although a partition can not be read, and name that partition in it.
+    /// Write the snapshot although a partition or group can not be read, or a transaction may be in it in part. It names what it lacks.
     #[arg(long)]
     pub(crate) allow_missing: bool,
+    /// Write the snapshot although this user lacks permissions for some of the cluster. It names what it lacks.
+    #[arg(long)]
+    pub(crate) allow_denied: bool,
     /// Copy everything anew, and rely on no stored file.
     #[arg(long)]
     pub(crate) full: bool,

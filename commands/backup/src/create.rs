@@ -1,11 +1,14 @@
-//! `backup create`: group offsets and transactional ids first, then the ends of the partitions, then their records, and the snapshot last.
+//! `backup create`: transactional ids first, then a consistent cut, then the records below it, and the snapshot last.
 //!
-//! In that order every committed offset and transaction lies within the records, and a run that is interrupted leaves no snapshot.
+//! In that order every committed transaction lies within the records, and a run that is interrupted leaves no snapshot.
 
 mod copy;
+mod cut;
 mod groups;
 mod holes;
+mod omissions;
 mod reuse;
+mod uncommitted;
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -14,7 +17,6 @@ use chronik_cli::CommandError;
 use chronik_cli::report::{Report, count, size};
 use chronik_cli::transfer::cluster::{Cluster, Owner};
 use chronik_cli::transfer::work::Work;
-use chronik_client::{ClientResult, EARLIEST, LATEST, LogMark, now_ms};
 use chronik_mirror::coordinator::INHERITED_KEYS;
 use chronik_model::{IntoBTree, TopicId, calendar};
 use chronik_protocol::own::handover::ProducerCopy;
@@ -23,10 +25,15 @@ use serde_json::json;
 
 use crate::args::CreateArgs;
 use crate::backup::Backup;
+use crate::data_file::DataFile;
 use crate::snapshot::{Partition, Snapshot, Topic};
 use crate::transactional_ids;
 use copy::{Copier, Job};
-use groups::Groups;
+use cut::Cut;
+use omissions::Omissions;
+
+/// The most cuts of one run. Each copy takes only what has come since the one before, so it is soon ahead of compaction.
+const MAX_CUTS: usize = 10;
 
 pub(crate) fn run(
     args: &CreateArgs,
@@ -35,116 +42,166 @@ pub(crate) fn run(
 ) -> Result<Report, CommandError> {
     let began = Instant::now();
     let (cluster_id, _) = cluster.introduce()?;
-    let mut notes = Vec::new();
+    let (mut notes, mut omissions) = (Vec::new(), Omissions::new(args));
     let (number, previous) = newest(backup, &cluster_id, &mut notes)?;
-    let groups = Groups::read(cluster, args.allow_missing, &mut notes)?;
     let registry_topic = cluster.registry_topic();
-    let (found, unselected) = select(args, cluster, &registry_topic, &mut notes)?;
-    let ids = cluster.transactional_ids();
-    let time_ms = now_ms();
-    // Asked first, so that only an open transaction makes a high watermark lie behind a stable end.
-    let high_watermarks = cluster.offsets(&found, LogMark::uncommitted(LATEST), false);
-    let extents = extents(cluster, &found, &registry_topic);
-    let topics = found.iter().map(|topic| describe(cluster, topic));
     let mut snapshot = Snapshot {
         number,
-        time_ms,
         cluster_id,
-        topics: topics.collect::<Result<_, _>>()?,
         cluster_settings: cluster.settings(Owner::AllBrokers)?.0,
-        unselected,
-        registry_topic: Some(registry_topic).filter(|it| it != DEFAULT_TOPIC),
+        registry_topic: Some(registry_topic.clone()).filter(|it| it != DEFAULT_TOPIC),
         ..Snapshot::default()
     };
-    read_rules(&mut snapshot, cluster)?;
+    read_rules(args, &mut snapshot, cluster, &mut omissions)?;
+    snapshot.group_settings = groups::read_settings(cluster, &mut omissions)?;
+    let ids = read_ids(cluster, &mut omissions)?;
+    let work = Work::new(("copied", "partitions"), args.rate);
+    let mut copier = Copier {
+        args,
+        backup,
+        work: &work,
+        stored: backup.data_files()?,
+        number,
+        is_repeat: false,
+        keeps_last_batch: cluster.can_restore()?,
+    };
+    let mut earlier = (previous.as_ref()).map_or_else(Vec::new, |it| it.topics.clone());
+    let mut cuts = 0;
+    let cut = loop {
+        let cut = Cut::take(args, cluster, &registry_topic)?;
+        let overtaken;
+        (earlier, overtaken) = copy_topics(&cut, &earlier, &copier, cluster, &mut notes)?;
+        cuts += 1;
+        let Some(partition) = overtaken else {
+            break cut;
+        };
+        if cuts == MAX_CUTS {
+            omissions.missing(format!(
+                "{partition} may lack keys: compaction removes its records faster than they are copied. Raise its min.compaction.lag.ms, or --rate"
+            ))?;
+            break cut;
+        }
+        (copier.stored, copier.is_repeat) = (backup.data_files()?, true);
+    };
+    snapshot.transactional_ids = write_ids(ids, previous.as_ref(), &copier)?;
+    (snapshot.time_ms, snapshot.topics, snapshot.unselected) =
+        (cut.time_ms, earlier, cut.unselected);
+    snapshot.rules_missing = [omissions.lines, cut.omissions.lines].concat();
+    snapshot.format = snapshot.needed_format();
+    cut.groups.add_to(&mut snapshot);
+    notes.extend(cut.notes);
+    backup.publish(&snapshot)?;
+    Ok(report(&snapshot, notes, began))
+}
 
-    let earlier = previous.iter().flat_map(|it| &it.topics);
-    let earlier: BTreeMap<_, _> = earlier.map(|it| ((&it.name, &it.id), it)).into_btree();
+/// Copies what lies below a cut, and is not among the `earlier` topics. Also names a partition that has
+/// [changed meanwhile](copy::Copied::is_overtaken), if one has.
+fn copy_topics(
+    cut: &Cut<'_>,
+    earlier: &[Topic],
+    copier: &Copier<'_>,
+    cluster: &mut Cluster,
+    notes: &mut Vec<String>,
+) -> Result<(Vec<Topic>, Option<String>), CommandError> {
+    let topics = cut.topics.iter().map(|topic| describe(cluster, topic));
+    let mut topics: Vec<_> = topics.collect::<Result<_, _>>()?;
+    let earlier: BTreeMap<_, _> = (earlier.iter().map(|it| ((&it.name, &it.id), it))).into_btree();
     let mut jobs = Vec::new();
-    for ((topic, found), extents) in snapshot.topics.iter().zip(&found).zip(extents) {
+    for ((topic, found), extents) in topics.iter().zip(&cut.topics).zip(&cut.extents) {
         // Without an id nothing tells a topic from an earlier one of its name.
         let earlier = earlier
             .get(&(&topic.name, &topic.id))
-            .filter(|_| found.id != TopicId::ZERO);
+            .filter(|_| found.id != TopicId::ZERO || copier.is_repeat);
         let partitions = found.partitions.iter().zip(extents).enumerate();
         jobs.extend(partitions.map(|(at, (partition, extent))| Job {
             topic,
             index: partition.index.0,
             leader_epoch: partition.leader_epoch.0,
-            extent,
+            time_ms: cut.time_ms,
+            extent: extent.clone(),
             previous: earlier.and_then(|it| it.partitions.get(at)),
         }));
     }
-    let work = Work::new(("copied", "partitions"), args.rate);
-    let copier = Copier {
-        args,
-        backup,
-        work: &work,
-        stored: backup.data_files()?,
-        snapshot: (number, time_ms),
-        keeps_last_batch: cluster.can_restore()?,
-    };
-    let copied = work.run(&jobs, cluster.others()?, |cluster, job| {
+    let copied = copier.work.run(&jobs, cluster.others()?, |cluster, job| {
         copier.copy(cluster, job)
     })?;
-    check_same_topics(cluster, &found)?;
-    add_ids(&mut snapshot, ids, previous.as_ref(), &copier)?;
-
-    let partitions = snapshot.topics.iter_mut().flat_map(|it| &mut it.partitions);
+    check_same_topics(cluster, &cut.topics)?;
+    let overtaken = jobs.iter().zip(&copied).find(|it| it.1.is_overtaken);
+    let overtaken = overtaken.map(|(job, _)| format!("{} [{}]", job.topic.name, job.index));
+    let partitions = topics.iter_mut().flat_map(|it| &mut it.partitions);
     for (place, copied) in partitions.zip(copied) {
         *place = copied.partition;
         notes.extend(copied.notes);
     }
-    snapshot.format = snapshot.needed_format();
-    note_held_back(&mut snapshot, high_watermarks);
-    groups.add_to(&mut snapshot);
-    backup.publish(&snapshot)?;
-    Ok(report(&snapshot, notes, began))
+    Ok((topics, overtaken))
 }
 
-/// Stores the transactional ids. A cluster that does not tell them still gets a backup of its records.
-fn add_ids(
-    snapshot: &mut Snapshot,
-    ids: ClientResult<Vec<ProducerCopy>>,
+fn read_ids(
+    cluster: &mut Cluster,
+    omissions: &mut Omissions<'_>,
+) -> Result<Vec<ProducerCopy>, CommandError> {
+    let has_none = |it: &mut Cluster| it.transaction_log_ends().is_ok_and(|ends| ends.is_empty());
+    if !cluster.may_describe_transactions()? && !has_none(cluster) {
+        let line =
+            "the snapshot may lack transactional ids: its user lacked Describe on all of them";
+        omissions.denied(line.to_owned())?;
+    }
+    cluster.transactional_ids().or_else(|error| {
+        let allowed = omissions.failed("the snapshot has no transactional ids", &error);
+        allowed.map(|()| Vec::new())
+    })
+}
+
+fn write_ids(
+    ids: Vec<ProducerCopy>,
     previous: Option<&Snapshot>,
     copier: &Copier<'_>,
-) -> Result<(), CommandError> {
+) -> Result<Vec<DataFile>, CommandError> {
     let previous = previous.filter(|_| !copier.args.full).into_iter();
     let reusable = (previous.flat_map(|it| &it.transactional_ids))
         .filter(|it| copier.stored.get(&it.key_of_ids()) == Some(&it.bytes));
-    match ids {
-        Ok(ids) => {
-            snapshot.transactional_ids =
-                transactional_ids::write(copier.backup, ids, snapshot.number, reusable)?
-        }
-        Err(why) => snapshot
-            .rules_missing
-            .push(format!("the snapshot has no transactional ids: {why}")),
-    }
-    Ok(())
+    transactional_ids::write(copier.backup, ids, copier.number, reusable)
 }
 
-fn note_held_back(snapshot: &mut Snapshot, high_watermarks: Vec<Vec<Result<i64, String>>>) {
-    for (topic, marks) in snapshot.topics.iter_mut().zip(high_watermarks) {
-        for (partition, mark) in topic.partitions.iter_mut().zip(marks) {
-            let behind = mark.ok().filter(|_| partition.missing.is_none());
-            partition.held_back = behind.map_or(0, |it| it - partition.end).max(0);
-        }
-    }
-}
-
-/// Adds ACLs and quotas. A user who may read records but not these still gets a backup.
-fn read_rules(snapshot: &mut Snapshot, cluster: &mut Cluster) -> Result<(), CommandError> {
-    let missing = &mut snapshot.rules_missing;
+/// Adds ACLs and quotas, and finds out whether ACLs hide topics or groups. Brokers just leave those out of their lists.
+fn read_rules(
+    args: &CreateArgs,
+    snapshot: &mut Snapshot,
+    cluster: &mut Cluster,
+    omissions: &mut Omissions<'_>,
+) -> Result<(), CommandError> {
     match cluster.acls()? {
-        Ok(acls) => snapshot.acls = acls,
-        Err(why) => missing.push(format!("the snapshot has no ACLs: {why}")),
+        Ok(acls) => {
+            snapshot.acls = acls;
+            check_hidden_topics(args, cluster, omissions)?;
+        }
+        Err(why) => omissions.denied(format!(
+            "the snapshot has no ACLs, and may lack topics and groups: {why}"
+        ))?,
     }
     match cluster.quotas()? {
         Ok(quotas) => snapshot.quotas = quotas,
-        Err(why) => missing.push(format!("the snapshot has no quotas: {why}")),
+        Err(why) => omissions.denied(format!("the snapshot has no quotas: {why}"))?,
     }
     Ok(())
+}
+
+fn check_hidden_topics(
+    args: &CreateArgs,
+    cluster: &mut Cluster,
+    omissions: &mut Omissions<'_>,
+) -> Result<(), CommandError> {
+    let mut hidden = match cluster.hidden_topics() {
+        Ok(hidden) => hidden,
+        Err(error) => return omissions.failed("the snapshot may lack topics", &error),
+    };
+    hidden.retain(|it| args.topics.has(it.as_str()));
+    hidden.first().map_or(Ok(()), |first| {
+        omissions.denied(format!(
+            "the snapshot lacks {}, such as {first}: its user lacked Describe on them",
+            count(hidden.len(), "topic")
+        ))
+    })
 }
 
 /// The number of the next snapshot, and the newest one that can be read.
@@ -169,66 +226,6 @@ fn newest(
         }
     }
     Ok((next, None))
-}
-
-/// The topics that are copied, and the names of the others. The cluster's own are neither.
-fn select(
-    args: &CreateArgs,
-    cluster: &mut Cluster,
-    registry_topic: &str,
-    notes: &mut Vec<String>,
-) -> Result<(Vec<chronik_client::Topic>, Vec<String>), CommandError> {
-    let mut topics = cluster.topics()?;
-    let names = topics.iter().map(|it| it.name.as_str());
-    notes.extend(args.topics.idle_exclusions(names));
-    topics.retain(|it| !it.internal && !it.name.is_internal());
-    if let Some(pattern) = args
-        .topics
-        .unmatched(topics.iter().map(|it| it.name.as_str()))
-    {
-        let advice =
-            format!("the cluster has no topic {pattern}. See what is there with: topic list");
-        return Err(CommandError::Usage(advice));
-    }
-    let others = topics.extract_if(.., |it| !args.topics.has(it.name.as_str()));
-    let others: Vec<_> = others.map(|it| it.name.to_string()).collect();
-    if others.iter().any(|it| it == registry_topic) {
-        notes.push(format!(
-            "the snapshot leaves out {registry_topic}, which holds the schema registry. Records that name a schema can not be read without it"
-        ));
-    }
-    Ok((topics, others))
-}
-
-/// Start and stable end of each partition of each topic.
-fn extents(
-    cluster: &mut Cluster,
-    topics: &[chronik_client::Topic],
-    registry_topic: &str,
-) -> Vec<Vec<Result<(i64, i64), String>>> {
-    let mut ends = cluster.offsets(topics, LogMark::committed(LATEST), true);
-    // A schema is registered before its first record. With the latest end of all, the registry has those of all records.
-    if let Some(at) = topics
-        .iter()
-        .position(|it| it.name.as_str() == registry_topic)
-        && ends[at].iter().all(Result::is_ok)
-    {
-        let again = cluster.offsets(&topics[at..=at], LogMark::committed(LATEST), true);
-        ends.splice(at..=at, again);
-    }
-    // Patience has run out once already if an end is missing.
-    let starts = cluster.offsets(
-        topics,
-        LogMark::committed(EARLIEST),
-        ends.iter().flatten().all(Result::is_ok),
-    );
-    let extent = |(start, end): (Result<i64, _>, Result<i64, _>)| {
-        let (end, start) = (end?, start?);
-        Ok((start, end.max(start)))
-    };
-    let of_topic =
-        |(starts, ends): (Vec<_>, Vec<_>)| starts.into_iter().zip(ends).map(extent).collect();
-    starts.into_iter().zip(ends).map(of_topic).collect()
 }
 
 /// A topic with its settings, and with partitions that are empty as yet.

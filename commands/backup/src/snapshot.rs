@@ -14,7 +14,7 @@ use crate::data_file::DataFile;
 use crate::digest::{SHA256_CHARACTERS, sha256_hex};
 
 /// Newest version of a backup's files. Every later version of Chronik reads it.
-const BACKUP_FORMAT_VERSION: u32 = 2;
+const BACKUP_FORMAT_VERSION: u32 = 3;
 
 /// The stored file is these three around the hash and the snapshot, so the hash covers bytes that need no parser.
 const ENVELOPE: [&str; 3] = ["{\"sha256\":\"", "\",\"snapshot\":", "}\n"];
@@ -46,7 +46,7 @@ pub(crate) struct Snapshot {
     /// By entity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) quotas: Vec<Quota>,
-    /// Why ACLs, quotas or transactional ids are absent, one line each.
+    /// What else it lacks, such as ACLs or transactional ids, one line each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) rules_missing: Vec<String>,
     /// The cluster's `registry.topic`, unless that is `_schemas`.
@@ -81,9 +81,13 @@ pub(crate) struct Topic {
 pub(crate) struct Partition {
     /// The log start. It may lie inside the first file.
     pub(crate) start: i64,
-    /// The last stable offset.
+    /// The offset behind the last one. Before format 3 it is always the last stable offset.
     pub(crate) end: i64,
-    /// Offsets behind the end that an open transaction has kept out of the snapshot.
+    /// The last stable offset, if it lies below the end. The files from there on lack the transactions that were open, so no other
+    /// snapshot shares them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) stable_end: Option<i64>,
+    /// Offsets that open transactions have kept out of the snapshot.
     pub(crate) held_back: i64,
     pub(crate) leader_epoch: i32,
     /// Bytes of the files after the last time that it was copied from its start.
@@ -113,13 +117,15 @@ pub(crate) struct ShareGroup {
 }
 
 impl Snapshot {
-    /// The oldest format that says all of it. A reader of format 1 would overlook holes, and prune the last whole snapshot.
+    /// The oldest format that says all of it. A reader of format 1 would overlook holes, and prune the last whole snapshot. One of
+    /// format 2 would build on the files behind a stable end, and never copy the transactions that they lack.
     pub(crate) fn needed_format(&self) -> u32 {
-        let mut partitions = self.topics.iter().flat_map(|it| &it.partitions);
-        if partitions.all(|it| it.holes.is_empty()) {
-            1
-        } else {
+        if self.partitions().any(|it| it.stable_end.is_some()) {
             BACKUP_FORMAT_VERSION
+        } else if self.partitions().any(|it| !it.holes.is_empty()) {
+            2
+        } else {
+            1
         }
     }
 
@@ -192,7 +198,7 @@ impl Snapshot {
             .sum()
     }
 
-    /// One line about the records behind open transactions, if there are any.
+    /// One line about the records of open transactions, if there are any.
     pub(crate) fn held_back(&self) -> Option<String> {
         let named = self
             .topics
@@ -201,10 +207,10 @@ impl Snapshot {
         let held: Vec<_> = named.filter(|(_, (_, it))| it.held_back > 0).collect();
         let (name, (index, most)) = held.iter().max_by_key(|(_, (_, it))| it.held_back)?;
         Some(format!(
-            "open transactions keep the end of {} out; {name} [{index}] lacks most, {} from offset {} on",
+            "open transactions keep records of {} out; {name} [{index}] lacks most, {} from offset {} on",
             count(held.len(), "partition"),
             most.held_back,
-            most.end
+            most.stable_end.unwrap_or(most.end)
         ))
     }
 
@@ -348,7 +354,7 @@ mod tests {
     #[test]
     fn a_snapshot_with_a_right_checksum_is_still_not_believed() {
         for (old, new, why) in [
-            (r#""format":1"#, r#""format":3"#, "use a newer"),
+            (r#""format":1"#, r#""format":4"#, "use a newer"),
             (r#""name":"orders""#, r#""name":"../x""#, "impossible"),
             (r#""id":"AQ"#, r#""id":"/../AQ"#, "impossible"),
             (r#""sha256":"e3"#, r#""sha256":"/."#, "impossible"),

@@ -1,18 +1,21 @@
 //! Copies one partition: keeps the stored files that still hold, and stores the batches behind them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use chronik_cli::CommandError;
 use chronik_cli::transfer::cluster::{Cluster, Read};
 use chronik_cli::transfer::work::Work;
-use chronik_client::{Aborted, ClientError, EARLIEST, LATEST, now_ms};
+use chronik_client::{Aborted, ClientError, EARLIEST, LATEST, LogMark, now_ms};
 use chronik_model::batch::batches;
 use chronik_model::config::TopicTiering;
 use chronik_model::{ErrorCode, TopicName};
 
+use super::cut::Extent;
 use super::holes::end_of_hole;
+use super::omissions::without_snapshot;
 use super::reuse::{is_compacted, is_outdated};
+use super::uncommitted::Uncommitted;
 use crate::args::CreateArgs;
 use crate::backup::Backup;
 use crate::data_file::{DataFile, FILE_BYTES, join_from};
@@ -24,9 +27,11 @@ pub(super) struct Job<'a> {
     pub(super) topic: &'a Topic,
     pub(super) index: i32,
     pub(super) leader_epoch: i32,
-    /// Its start and stable end, or why they are not known.
-    pub(super) extent: Result<(i64, i64), String>,
-    /// What the snapshot before has of it.
+    /// Of the cut, in ms since 1970.
+    pub(super) time_ms: i64,
+    /// Its offsets at the cut, or why they are not known.
+    pub(super) extent: Result<Extent, String>,
+    /// What the snapshot before has of it, or the copy of the cut before.
     pub(super) previous: Option<&'a Partition>,
 }
 
@@ -34,6 +39,9 @@ pub(super) struct Job<'a> {
 #[derive(Debug)]
 pub(super) struct Copied {
     pub(super) partition: Partition,
+    /// Whether the files may not have what the partition had at the cut. Compaction may have removed a record before it was read,
+    /// for a newer one behind the end, and its key would be lost. Or the log has lost records.
+    pub(super) is_overtaken: bool,
     /// What the operator should know.
     pub(super) notes: Vec<String>,
 }
@@ -46,8 +54,10 @@ pub(super) struct Copier<'a> {
     pub(super) work: &'a Work,
     /// Sizes of the data files that were there when the run began, by key.
     pub(super) stored: BTreeMap<String, u64>,
-    /// Number and time in ms of the new snapshot.
-    pub(super) snapshot: (u64, i64),
+    /// Of the new snapshot.
+    pub(super) number: u64,
+    /// Whether this run has copied up to an earlier cut already.
+    pub(super) is_repeat: bool,
     /// Whether a log always ends with a batch. Older Kafka's compaction may remove the last one.
     pub(super) keeps_last_batch: bool,
 }
@@ -63,6 +73,8 @@ struct Copy<'a> {
     open: Vec<u8>,
     /// Leader epoch and end of the last batch that was read.
     last: Option<(i32, i64)>,
+    /// Whether it has passed offsets without a record.
+    has_gaps: bool,
     notes: Vec<String>,
 }
 
@@ -99,6 +111,7 @@ impl Copier<'_> {
         };
         Ok(Copied {
             partition,
+            is_overtaken: false,
             notes: Vec::new(),
         })
     }
@@ -107,7 +120,7 @@ impl Copier<'_> {
         &self,
         cluster: &mut Cluster,
         job: &Job<'_>,
-        (start, end): (i64, i64),
+        extent: Extent,
     ) -> Result<Copied, CommandError> {
         let mut copy = Copy {
             copier: self,
@@ -115,27 +128,34 @@ impl Copier<'_> {
             name: job.topic.topic_name(),
             directory: job.topic.directory(job.index),
             partition: Partition {
-                start,
-                end,
+                start: extent.start,
+                end: extent.stable_end,
                 leader_epoch: job.leader_epoch,
-                read_ms: self.snapshot.1,
+                read_ms: job.time_ms,
                 ..Partition::default()
             },
             open: Vec::new(),
             last: None,
+            has_gaps: false,
             notes: Vec::new(),
         };
         let note = copy.reuse(cluster)?;
         copy.notes.extend(note);
         let mut is_full = copy.partition.files.is_empty();
-        if let Some(why) = copy.complete(cluster)? {
+        let mut is_overtaken = false;
+        if let Some(why) = copy.complete(cluster, extent)? {
+            is_overtaken = why == CUT;
             copy.notes.push(why);
             is_full = true;
             (copy.partition.files, copy.open, copy.last) = (Vec::new(), Vec::new(), None);
             copy.partition.holes.clear();
-            if copy.complete(cluster)?.is_some() {
+            if copy.complete(cluster, extent)?.is_some() {
                 return Err(copy.unreadable("it has changed under two copies in a row"));
             }
+        }
+        if copy.has_gaps && is_compacted(job.topic) {
+            let end = cluster.mark((&copy.name, job.index), LogMark::uncommitted(LATEST))?;
+            is_overtaken |= end > copy.partition.end;
         }
         let mut partition = copy.partition;
         partition.files.retain(|file| file.end > partition.start);
@@ -148,20 +168,21 @@ impl Copier<'_> {
             .map(|note| format!("{} [{}] {note}", job.topic.name, job.index));
         Ok(Copied {
             partition,
+            is_overtaken,
             notes: notes.collect(),
         })
     }
 }
 
 const CUT: &str = "is copied anew: the cluster has lost records that the snapshot before has";
-/// How often the copy of a compacted partition goes on to a newer end.
-const CATCH_UPS: usize = 3;
 
 impl Copy<'_> {
     /// Takes over the files of the snapshot before, unless something speaks against them. Returns what is worth a note.
     fn reuse(&mut self, cluster: &mut Cluster) -> Result<Option<String>, CommandError> {
         let Partition { start, end, .. } = self.partition;
-        let Some(previous) = self.job.previous.filter(|_| !self.copier.args.full) else {
+        let is_repeat = self.copier.is_repeat;
+        let Some(previous) = (self.job.previous).filter(|_| is_repeat || !self.copier.args.full)
+        else {
             return Ok(None);
         };
         if previous.end < start {
@@ -173,6 +194,7 @@ impl Copy<'_> {
             .files
             .iter()
             .filter(|it| it.end > start && hole.is_none_or(|hole| it.end <= hole.0))
+            .filter(|it| previous.stable_end.is_none_or(|end| it.end <= end))
             .cloned()
             .collect();
         let Some(last) = files.last().map(|it| (it.last_epoch, it.end)) else {
@@ -185,7 +207,7 @@ impl Copy<'_> {
                 file.key(&self.directory)
             )));
         }
-        if is_outdated(self.job.topic, previous, now_ms()) {
+        if !is_repeat && is_outdated(self.job.topic, previous, now_ms()) {
             return Ok(None);
         }
         if end < last.1
@@ -200,31 +222,65 @@ impl Copy<'_> {
     }
 
     /// Stores all batches up to the end. Returns a note if the copy must begin anew.
-    fn complete(&mut self, cluster: &mut Cluster) -> Result<Option<String>, CommandError> {
-        // Compaction may have removed a record before it was read, for a newer one behind the end. Its key would be lost.
-        let catch_ups = if is_compacted(self.job.topic) {
-            CATCH_UPS
-        } else {
-            0
-        };
-        for round in 0..=catch_ups {
-            if round > 0 {
-                let end = cluster.offset((&self.name, self.job.index), LATEST)?;
-                if end <= self.partition.end {
-                    break;
-                }
-                self.partition.end = end;
-            }
-            if self.pass(cluster)? == Pass::HistoryCut {
-                return Ok(Some(CUT.to_owned()));
-            }
+    fn complete(
+        &mut self,
+        cluster: &mut Cluster,
+        extent: Extent,
+    ) -> Result<Option<String>, CommandError> {
+        self.partition.end = extent.stable_end.max(self.partition.start);
+        if self.pass(cluster, None)? == Pass::HistoryCut {
+            return Ok(Some(CUT.to_owned()));
         }
         self.close_file()?;
-        self.join_small_files()
+        let damage = self.join_small_files()?;
+        if damage.is_some() || self.partition.end >= extent.end {
+            return Ok(damage);
+        }
+        let Some(uncommitted) = self.scan(cluster, extent.end)? else {
+            return Ok(Some(CUT.to_owned()));
+        };
+        self.partition.held_back = uncommitted.open_offsets();
+        (self.partition.stable_end, self.partition.end) = (Some(self.partition.end), extent.end);
+        if self.pass(cluster, Some(&uncommitted.into_base_offsets()))? == Pass::HistoryCut {
+            return Ok(Some(CUT.to_owned()));
+        }
+        self.close_file().map(|()| None)
+    }
+
+    /// Reads from the stable end to `end`, for the markers. `None` if the log no longer has those offsets.
+    fn scan(&self, cluster: &mut Cluster, end: i64) -> Result<Option<Uncommitted>, CommandError> {
+        let (named, mut from) = ((&self.name, self.job.index), self.partition.end);
+        let mut uncommitted = Uncommitted::default();
+        while from < end {
+            let before = from;
+            match cluster.fetch_uncommitted(named, from)? {
+                Read::Batches(bytes, _) => {
+                    self.copier.work.spend(bytes.len())?;
+                    for batch in batches(&bytes).flatten() {
+                        if (before..end).contains(&batch.header().last_offset().0) {
+                            uncommitted.see(&batch);
+                        }
+                        from = from.max(batch.header().next_offset().0);
+                    }
+                }
+                Read::Nothing => break,
+                Read::OutOfRange => from = cluster.offset(named, EARLIEST)?,
+            }
+            if from <= before {
+                return Ok(None);
+            }
+        }
+        Ok(Some(uncommitted))
     }
 
     /// Reads up to the end. It goes by the headers of batches, because compaction leaves some without records.
-    fn pass(&mut self, cluster: &mut Cluster) -> Result<Pass, CommandError> {
+    ///
+    /// Behind the stable end, `uncommitted` has the base offsets of the batches that are left out.
+    fn pass(
+        &mut self,
+        cluster: &mut Cluster,
+        uncommitted: Option<&BTreeSet<i64>>,
+    ) -> Result<Pass, CommandError> {
         let may_be_empty = is_compacted(self.job.topic) && !self.copier.keeps_last_batch;
         loop {
             let from = self
@@ -236,7 +292,11 @@ impl Copy<'_> {
                 return Ok(Pass::Done);
             }
             let named = (&self.name, self.job.index);
-            let read = match cluster.fetch(named, from, may_be_empty) {
+            let read = match uncommitted {
+                Some(_) => cluster.fetch_uncommitted(named, from),
+                None => cluster.fetch(named, from, may_be_empty),
+            };
+            let read = match read {
                 Err(error) if self.copier.args.allow_missing && self.is_in_bucket(&error) => {
                     let is_readable = |at| cluster.is_readable(named, at);
                     let end = end_of_hole(from..self.partition.end, is_readable)?;
@@ -249,11 +309,14 @@ impl Copy<'_> {
             match read {
                 Read::Batches(bytes, aborted) => {
                     self.copier.work.spend(bytes.len())?;
-                    if let Some(pass) = self.take(cluster, (from, &bytes), aborted)? {
+                    if let Some(pass) = self.take(cluster, (from, &bytes), aborted, uncommitted)? {
                         return Ok(pass);
                     }
                 }
-                Read::Nothing => return Ok(Pass::Done),
+                Read::Nothing => {
+                    self.has_gaps = true;
+                    return Ok(Pass::Done);
+                }
                 // Retention has overtaken the copy.
                 Read::OutOfRange => match cluster.offset(named, EARLIEST)? {
                     start if start > from => {
@@ -280,12 +343,14 @@ impl Copy<'_> {
         cluster: &mut Cluster,
         (from, bytes): (i64, &[u8]),
         mut aborted: Vec<Aborted>,
+        uncommitted: Option<&BTreeSet<i64>>,
     ) -> Result<Option<Pass>, CommandError> {
-        let mut has_advanced = false;
+        let mut next = from;
         for batch in batches(bytes) {
             let batch = batch.map_err(|error| self.unreadable(error))?;
             let header = batch.header();
             let (base, epoch) = (header.base_offset().0, header.leader_epoch().0);
+            self.has_gaps |= next < base.min(self.partition.end);
             if base >= self.partition.end {
                 return Ok(Some(Pass::Done));
             }
@@ -302,16 +367,19 @@ impl Copy<'_> {
                     return Ok(Some(Pass::HistoryCut));
                 }
             }
-            if !Aborted::covers(&mut aborted, header) {
+            if !Aborted::covers(&mut aborted, header)
+                && uncommitted.is_none_or(|it| !it.contains(&base))
+            {
                 if self.open.len() + batch.bytes().len() > FILE_BYTES {
                     self.close_file()?;
                 }
                 self.open.extend_from_slice(batch.bytes());
             }
-            self.partition.end = self.partition.end.max(header.next_offset().0);
-            (self.last, has_advanced) = (Some((epoch, header.next_offset().0)), true);
+            next = header.next_offset().0;
+            self.has_gaps |= i64::from(header.record_count()) < next - base;
+            (self.partition.end, self.last) = (self.partition.end.max(next), Some((epoch, next)));
         }
-        if has_advanced {
+        if next > from {
             Ok(None)
         } else {
             Err(self.unreadable(format_args!(
@@ -325,7 +393,7 @@ impl Copy<'_> {
         if self.open.is_empty() {
             return Ok(());
         }
-        let file = DataFile::of(&self.open, self.copier.snapshot.0);
+        let file = DataFile::of(&self.open, self.copier.number);
         let file = file.map_err(|why| self.unreadable(why))?;
         self.copier
             .backup
@@ -366,11 +434,4 @@ fn lost(from: i64, end: i64) -> String {
         "has lost the offsets {from} to {} before a snapshot had them",
         end - 1
     )
-}
-
-/// The error of a run that can not read all of the cluster.
-pub(super) fn without_snapshot(why: &dyn Display) -> CommandError {
-    CommandError::Failed(format!(
-        "{why}. No snapshot was written; --allow-missing writes one of the rest"
-    ))
 }

@@ -5,10 +5,9 @@ use std::collections::BTreeMap;
 use chronik_cli::CommandError;
 use chronik_cli::transfer::cluster::{Cluster, Owner};
 use chronik_cli::transfer::state::{Settings, SharePartition};
-use chronik_client::ClientError;
-use chronik_model::{IntoBTree, Offset};
+use chronik_model::{IntoBTree, Offset, TopicId};
 
-use super::copy::without_snapshot;
+use super::omissions::{Omissions, is_denial, without_snapshot};
 use crate::snapshot::{Group, ShareGroup, Snapshot};
 
 /// The groups of a cluster, as they were before the ends of its partitions are read.
@@ -16,7 +15,6 @@ use crate::snapshot::{Group, ShareGroup, Snapshot};
 pub(super) struct Groups {
     consumers: Vec<Group>,
     shares: Vec<ShareGroup>,
-    settings: BTreeMap<String, Settings>,
     /// Why some may be absent.
     missing: Option<String>,
 }
@@ -25,11 +23,15 @@ impl Groups {
     pub(super) fn read(
         cluster: &mut Cluster,
         allow_missing: bool,
-        notes: &mut Vec<String>,
+        omissions: &mut Omissions<'_>,
     ) -> Result<Self, CommandError> {
         let mut all = Self::default();
         let listed = match cluster.all_groups() {
             Ok(listed) => listed,
+            Err(error) if is_denial(&error) => {
+                omissions.failed("some groups may be missing", &error)?;
+                cluster.some_groups()
+            }
             Err(error) if allow_missing => {
                 all.missing = Some(error.to_string());
                 cluster.some_groups()
@@ -38,44 +40,33 @@ impl Groups {
         };
         let mut known = cluster.committed_at_once(&listed);
         for (name, group) in listed {
-            if !group.is_share {
-                let offsets = known
-                    .remove(&name)
-                    .map_or_else(|| cluster.committed(&name), Ok)?;
-                all.consumers.push(Group { name, offsets });
-                continue;
-            }
-            match read_share_group(cluster, name, notes) {
-                Ok(group) => all.shares.push(group),
+            let read = if group.is_share {
+                match cluster.share_starts(&name) {
+                    Ok(starts) => {
+                        let group = read_share_group(cluster, name, starts, omissions)?;
+                        all.shares.push(group);
+                        Ok(())
+                    }
+                    Err(error) => Err(error),
+                }
+            } else {
+                let offsets = known.remove(&name);
+                let offsets = offsets.map_or_else(|| cluster.committed(&name), Ok);
+                offsets.map(|offsets| all.consumers.push(Group { name, offsets }))
+            };
+            match read {
+                Ok(()) => {}
+                Err(error) if is_denial(&error) => {
+                    omissions.failed("a group is missing", &error)?
+                }
                 Err(error) if allow_missing => all.missing = Some(error.to_string()),
                 Err(error) => return Err(without_snapshot(&error)),
             }
         }
-        all.read_settings(cluster, notes)?;
         Ok(all)
     }
 
-    /// A user who may not read them still gets a backup.
-    fn read_settings(
-        &mut self,
-        cluster: &mut Cluster,
-        notes: &mut Vec<String>,
-    ) -> Result<(), CommandError> {
-        let names = cluster.groups_with_settings()?;
-        let shares = || self.shares.iter().map(|it| it.name.clone()).collect();
-        for name in names.unwrap_or_else(shares) {
-            match cluster.settings(Owner::Group(&name)) {
-                Ok((own, _)) => self
-                    .settings
-                    .extend((!own.is_empty()).then_some((name, own))),
-                Err(error @ ClientError::Refused { .. }) => notes.push(error.to_string()),
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
-    }
-
-    /// Adds what lies in the snapshot's partitions. A consumer of uncommitted records may be ahead of the stable end.
+    /// Adds what lies in the snapshot's partitions. A partition that could not be read has an older end.
     pub(super) fn add_to(mut self, snapshot: &mut Snapshot) {
         let topics: BTreeMap<_, _> = snapshot.topics.iter().map(|it| (&it.name, it)).into_btree();
         let end = |topic: &String, index: i32| {
@@ -100,20 +91,43 @@ impl Groups {
         self.consumers.retain(|group| !group.offsets.is_empty());
         self.shares.retain(|group| !group.partitions.is_empty());
         (snapshot.groups, snapshot.share_groups) = (self.consumers, self.shares);
-        (snapshot.group_settings, snapshot.groups_missing) = (self.settings, self.missing);
+        snapshot.groups_missing = self.missing;
     }
+}
+
+/// What is set on groups of any type, by their names.
+pub(super) fn read_settings(
+    cluster: &mut Cluster,
+    omissions: &mut Omissions<'_>,
+) -> Result<BTreeMap<String, Settings>, CommandError> {
+    let names = cluster.groups_with_settings()?.unwrap_or_else(|| {
+        let shares = cluster.some_groups().into_iter().filter(|it| it.1.is_share);
+        shares.map(|it| it.0).collect()
+    });
+    let mut all = BTreeMap::new();
+    for name in names {
+        match cluster.settings(Owner::Group(&name)) {
+            Ok((own, _)) => all.extend((!own.is_empty()).then_some((name, own))),
+            Err(error) => omissions.failed("settings of a group are missing", &error)?,
+        }
+    }
+    Ok(all)
 }
 
 fn read_share_group(
     cluster: &mut Cluster,
     name: String,
-    notes: &mut Vec<String>,
-) -> Result<ShareGroup, ClientError> {
-    let mut positions = cluster.share_starts(&name)?;
+    mut positions: BTreeMap<(TopicId, i32), SharePartition>,
+    omissions: &mut Omissions<'_>,
+) -> Result<ShareGroup, CommandError> {
     if let Err(why) = cluster.add_share_ranges(&name, &mut positions) {
-        notes.push(format!(
+        let line = format!(
             "share group {name} has only its start offsets, so a restore repeats some finished or cancelled records: {why}"
-        ));
+        );
+        match why == Cluster::LACKS_CLUSTER_ACTION {
+            true => omissions.denied(line)?,
+            false => omissions.missing(line)?,
+        }
     }
     let mut partitions: Vec<_> = positions.into_values().collect();
     partitions.sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));

@@ -68,7 +68,8 @@ impl Cluster {
         self.with_retries(None, |it| it.client.all_topics())
     }
 
-    fn retry(&self) -> Retry {
+    /// The patience of one operation.
+    pub fn retry(&self) -> Retry {
         Retry::within(3 * self.client.timeout())
     }
 

@@ -25,6 +25,8 @@ const MAX_WAITING: usize = 4_096;
 const TICK_TIMERS: usize = 256;
 /// A timeout that needs a new producer id is tried again after this time.
 const RETRY_MS: i64 = 100;
+/// The longest pause. It is half the transaction timeout of Kafka Streams, and half of what another node waits for an answer.
+const MAX_PAUSE_MS: i32 = 5_000;
 /// What a batch takes beside the key and value of its only record, and what a decision adds to a value.
 const OVERHEAD_BYTES: usize = 160;
 
@@ -73,6 +75,8 @@ pub struct TransactionCoordinator {
     waiting: BTreeMap<Arc<str>, VecDeque<Waiting>>,
     /// By id, when its waiting requests are looked at again.
     waits: Deadlines,
+    /// Until then, what a producer asks to be written waits. It is not stored: a backup sees for itself whether the log has grown.
+    paused_until: Mono,
     ids: Range<i64>,
     first_epoch: ProducerEpoch,
     expiry_ms: i64,
@@ -118,6 +122,7 @@ impl TransactionCoordinator {
             expiry: Expiry::default(),
             waiting: BTreeMap::new(),
             waits: Deadlines::default(),
+            paused_until: Mono::default(),
             ids: 0..0,
             first_epoch: ProducerEpoch(0),
             expiry_ms: i64::MAX,
@@ -132,9 +137,7 @@ impl TransactionCoordinator {
 
     /// There are producer ids again: the next tick looks at the requests that wait.
     pub fn producer_ids_arrived(&mut self, now: Mono) {
-        for id in self.waiting.keys() {
-            self.waits.set(id, Some(now));
-        }
+        self.wake(now);
     }
 
     /// New transactional ids begin with this epoch, so that a test soon reaches the end of the epochs.
@@ -168,6 +171,19 @@ impl TransactionCoordinator {
     #[must_use]
     pub const fn counts(&self) -> TransactionCounts {
         self.counts
+    }
+
+    fn wake(&mut self, now: Mono) {
+        for id in self.waiting.keys() {
+            self.waits.set(id, Some(now));
+        }
+    }
+
+    /// Whether a request has to wait for the end of a pause. An import is checked when it comes, so it never waits.
+    fn is_paused(&self, now: Mono, request: &TxnRequest) -> bool {
+        now < self.paused_until
+            && Self::appends(request) == Appends::Records
+            && !matches!(request, TxnRequest::Import(_))
     }
 
     fn apply(&mut self, id: &Arc<str>, value: Option<Transaction>) {
@@ -206,13 +222,20 @@ impl TransactionCoordinator {
     fn serve(&mut self, now: Now, id: &Arc<str>, asked: Waiting, out: &mut Outcome<TxnResponse>) {
         let may_wait = now.mono < asked.until
             && (self.waiting.get(id)).is_none_or(|queue| queue.len() < MAX_WAITING);
-        let response = match self.decide(now, id, &asked.request, out) {
+        let (decided, due) = match self.is_paused(now.mono, &asked.request) {
+            true => (
+                Err(Hindrance::Finishing),
+                asked.until.min(self.paused_until),
+            ),
+            false => (self.decide(now, id, &asked.request, out), asked.until),
+        };
+        let response = match decided {
             Ok(response) => response,
             Err(Hindrance::Refused(error)) => TxnResponse::Refused(error),
             Err(Hindrance::Finishing | Hindrance::NoProducerId) if may_wait => {
                 let queue = self.waiting.entry(Arc::clone(id)).or_default();
                 if queue.is_empty() {
-                    self.waits.set(id, Some(asked.until));
+                    self.waits.set(id, Some(due));
                 }
                 return queue.push_back(asked);
             }
@@ -247,7 +270,7 @@ impl TransactionCoordinator {
             TxnRequest::End(request) => decider.end(stored, request)?,
             TxnRequest::Import(request) => request.decide(now.wall_ms),
             TxnRequest::Describe(_) => return Ok(self.describe(id)),
-            TxnRequest::List(_) => unreachable!("a list is about no id"),
+            TxnRequest::List(_) | TxnRequest::Pause(_) => unreachable!("it is about no id"),
         };
         if let Some(next) = next {
             let record = record::encode(id, Some(&next));
@@ -447,7 +470,12 @@ impl Coordinator for TransactionCoordinator {
         if let TxnRequest::List(filters) = &request {
             return out.replies.push((waiter, self.list(now, filters)));
         }
-        let id = Self::subject(&request).expect("all but a list name an id");
+        if let TxnRequest::Pause(duration_ms) = request {
+            self.paused_until = now.mono.plus_ms(duration_ms.clamp(0, MAX_PAUSE_MS).into());
+            self.wake(now.mono);
+            return out.replies.push((waiter, TxnResponse::Paused));
+        }
+        let id = Self::subject(&request).expect("all others name an id");
         if id.is_empty() {
             let refusal = TxnResponse::Refused(ErrorCode::InvalidRequest);
             return out.replies.push((waiter, refusal));
@@ -460,7 +488,7 @@ impl Coordinator for TransactionCoordinator {
         let asked = Waiting {
             waiter,
             request,
-            until: now.mono.plus_ms(self.config.wait_ms),
+            until: (now.mono.max(self.paused_until)).plus_ms(self.config.wait_ms),
         };
         self.serve(now, &id, asked, out);
         self.invariants(&id);
@@ -510,7 +538,9 @@ impl Coordinator for TransactionCoordinator {
     fn appends(request: &TxnRequest) -> Appends {
         match request {
             TxnRequest::AddPartitions(add) if add.joining == Joining::Verify => Appends::Nothing,
-            TxnRequest::Describe(_) | TxnRequest::List(_) => Appends::Nothing,
+            TxnRequest::Describe(_) | TxnRequest::List(_) | TxnRequest::Pause(_) => {
+                Appends::Nothing
+            }
             TxnRequest::Init(_)
             | TxnRequest::AddPartitions(_)
             | TxnRequest::End(_)

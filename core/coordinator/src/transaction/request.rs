@@ -26,6 +26,8 @@ pub enum TxnRequest {
     List(Arc<ListTransactions>),
     /// A mirror brings a transactional id.
     Import(ImportProducer),
+    /// Producers wait for so many ms from now, while a backup reads the ends of the logs. 0 ends a pause.
+    Pause(i32),
 }
 
 /// A producer begins, or begins anew.
@@ -109,7 +111,7 @@ impl TxnRequest {
                 transactional_id, ..
             })
             | Self::Describe(transactional_id) => Some(transactional_id),
-            Self::List(_) => None,
+            Self::List(_) | Self::Pause(_) => None,
         }
     }
 }

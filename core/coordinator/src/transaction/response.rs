@@ -19,6 +19,8 @@ pub enum TxnResponse {
     Listed(Vec<ListedTransaction>),
     /// To a mirror: whether the id was imported, or else left alone.
     Imported(bool),
+    /// To a pause.
+    Paused,
     /// The whole request is refused, with the code of its newest version.
     Refused(ErrorCode),
 }

@@ -3,6 +3,7 @@
 //! - Each group and each id has its own answer: NOT_COORDINATOR where another broker has it.
 //! - Offsets of topics and partitions that this broker does not know are left out.
 //! - Ids without a mirror's name come from a restore, from level 2 on.
+//! - A pause comes from a backup, from level 4 on. A coordinator that loads does not take it.
 //! - A list is refused while a coordinator of this broker loads, as ListGroups is.
 
 use std::collections::BTreeSet;
@@ -39,7 +40,9 @@ pub(super) fn handle(
     let HandoverRequest { mirror, step } = HandoverRequest::decode(request.body)?;
     let needed = match step {
         HandoverStep::List => Describe,
-        HandoverStep::Groups { .. } | HandoverStep::Producers { .. } => Alter,
+        HandoverStep::Groups { .. }
+        | HandoverStep::Producers { .. }
+        | HandoverStep::Pause { .. } => Alter,
     };
     if let Err(code) = context.require(needed, Resource::CLUSTER) {
         return refuse(reply, code).map(Outcome::Reply);
@@ -68,7 +71,20 @@ pub(super) fn handle(
         HandoverStep::Producers { writer, producers } => {
             import(context, reply, Some(&warrant(writer)), producers)
         }
+        HandoverStep::Pause { duration_ms } => pause(context, reply, duration_ms),
     }
+}
+
+fn pause(context: &Context<'_>, reply: ReplyTo, duration_ms: i32) -> Result<Outcome, HandlerError> {
+    if context.view.image.level() < Form::Field("transaction pause").level() {
+        return refuse(reply, ErrorCode::UnsupportedVersion).map(Outcome::Reply);
+    }
+    let requests = transactions::to_all(context.view, &TxnRequest::Pause(duration_ms));
+    if requests.is_empty() {
+        return answer(reply, Vec::new()).map(Outcome::Reply);
+    }
+    let after = move |_: &Context<'_>, _: Vec<PartitionAnswer>| answer(reply, Vec::new());
+    Ok(Outcome::Transactions(requests, Box::new(after)))
 }
 
 fn list(context: &Context<'_>, reply: ReplyTo, mirror: &str) -> Result<Outcome, HandlerError> {

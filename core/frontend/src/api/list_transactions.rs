@@ -11,16 +11,15 @@ use bytes::BytesMut;
 use chronik_coordinator::{
     IdPattern, ListTransactions, ListedTransaction, TxnRequest, TxnResponse, TxnState,
 };
-use chronik_messages::{PartitionAnswer, TRANSACTIONS_TOPIC};
+use chronik_messages::PartitionAnswer;
 use chronik_model::rights::Operation::Describe;
-use chronik_model::{ErrorCode, IntoBTree, PartitionIndex, ProducerId};
-use chronik_protocol::TopicRef;
+use chronik_model::{ErrorCode, IntoBTree, ProducerId};
 use chronik_protocol::messages::{ListTransactionsRequest, ListTransactionsResponse, StrBytes};
 use chronik_protocol::wire::Writer;
 use chronik_security::authorizer::Resource;
 
-use super::support::{ReplyTo, decode, find_topic, led_partition};
-use super::{Context, HandlerError, Outcome, Request};
+use super::support::{ReplyTo, decode};
+use super::{Context, HandlerError, Outcome, Request, transactions};
 
 /// States that Kafka has a name for, and lists nothing in.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
@@ -41,13 +40,7 @@ pub(super) fn handle(
     };
     let mut unknown = body.state_filters;
     unknown.retain(|name| state(name).is_none() && !PASSING_STATES.contains(&name.as_str()));
-    let mut requests = Vec::new();
-    if let Ok(topic) = find_topic(context.view, TopicRef::Name(TRANSACTIONS_TOPIC)) {
-        let indexes = (0..).map(PartitionIndex).take(topic.partitions.len());
-        let led = indexes.filter_map(|index| led_partition(context.view, topic, index).ok());
-        let request = || Box::new(TxnRequest::List(Arc::clone(&filters)));
-        requests.extend(led.map(|partition| (partition, request())));
-    }
+    let requests = transactions::to_all(context.view, &TxnRequest::List(filters));
     let after = move |context: &Context<'_>, answers| {
         let mut all = match merge(answers) {
             Ok(all) => all,

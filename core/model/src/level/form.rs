@@ -53,6 +53,7 @@ impl Form<'_> {
             Self::Field("continued offset" | "replica limit") => FOUR,
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
             Self::Record(24, 1) | Self::Field("unreached") => FOUR,
+            Self::Field("transaction pause") => FOUR,
 
             // Level 3, which is released.
             Self::Field("clock") => THREE,
@@ -211,6 +212,7 @@ mod tests {
         "restored id",
         "subscription",
         "tiered mirror",
+        "transaction pause",
         "trim",
         "unreached",
     ];

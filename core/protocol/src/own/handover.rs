@@ -36,6 +36,11 @@ pub enum HandoverStep {
         /// The ids.
         producers: Vec<ProducerCopy>,
     },
+    /// A backup asks a broker's transaction coordinators to let producers wait. It names no mirror.
+    Pause {
+        /// From now on. 0 ends a pause.
+        duration_ms: i32,
+    },
 }
 
 /// What entitles a request to write.
@@ -146,6 +151,7 @@ fields! { own:
         0 => List,
         1 => Groups { writer, topics, groups },
         2 => Producers { writer, producers },
+        3 => Pause { duration_ms },
     }
     struct Warrant { version, replaces }
     struct GroupCopy { group_id, action, offsets, as_of_ms, note }

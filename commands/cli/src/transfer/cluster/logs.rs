@@ -121,7 +121,7 @@ impl Cluster {
     }
 
     /// Reads from an offset that lies below the high watermark.
-    pub(crate) fn fetch_uncommitted(&mut self, named: Named<'_>, from: i64) -> ClientResult<Read> {
+    pub fn fetch_uncommitted(&mut self, named: Named<'_>, from: i64) -> ClientResult<Read> {
         let isolation = Isolation::ReadUncommitted;
         self.read(
             Reader {

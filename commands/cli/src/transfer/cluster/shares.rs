@@ -14,7 +14,7 @@ pub(crate) type Positions = BTreeMap<(TopicId, i32), SharePartition>;
 
 impl Cluster {
     /// An error of [`Self::add_share_ranges`].
-    pub(crate) const LACKS_CLUSTER_ACTION: &str = "this user lacks ClusterAction on the cluster";
+    pub const LACKS_CLUSTER_ACTION: &str = "this user lacks ClusterAction on the cluster";
 
     /// The start offsets of a share group. That of a partition from which it has never fetched is negative.
     pub fn share_starts(&mut self, group: &str) -> ClientResult<Positions> {

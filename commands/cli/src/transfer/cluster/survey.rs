@@ -1,4 +1,4 @@
-//! What `mirror check` asks beyond the questions of a backup.
+//! What `mirror check` and a backup ask about the whole cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,8 +7,8 @@ use chronik_admin::configs;
 use chronik_admin::{groups, users};
 use chronik_client::calls::{self, ConfigResource, LogDir};
 use chronik_client::{
-    ClientError, ClientResult, EARLIEST, Fetched, Isolation, OrRefused, Reader, Target, Topic,
-    check,
+    ClientError, ClientResult, EARLIEST, Fetched, IfMissing, Isolation, OrRefused, Reader, Target,
+    Topic, check,
 };
 use chronik_mirror::check::{Broker, Sample, User};
 use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicId, TopicName};
@@ -85,6 +85,30 @@ impl Cluster {
             *size = bytes.max(*size);
         }
         Ok(sizes)
+    }
+
+    /// The topics that the client may not describe. Only the brokers' disks name them, which needs Describe on the cluster.
+    pub fn hidden_topics(&mut self) -> ClientResult<Vec<TopicName>> {
+        let directories = match self.directories(None) {
+            Err(ClientError::Unsupported { .. }) => return Ok(Vec::new()),
+            directories => directories?,
+        };
+        let stored = directories.into_iter().flat_map(|it| it.sizes);
+        let mut names: BTreeSet<_> = stored.map(|((topic, _), _)| topic).into_btree();
+        for topic in self.topics()? {
+            names.remove(&topic.name);
+        }
+        names.retain(|it| !it.is_internal() && it.as_str() != "__cluster_metadata");
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
+        // Others are being deleted or restored.
+        let call = calls::metadata(Some(&Vec::from_iter(names)), IfMissing::Fail);
+        let mut topics = self
+            .with_retries(None, |it| it.client.ask_any(&call))?
+            .topics;
+        topics.retain(|it| it.error_code == ErrorCode::TopicAuthorizationFailed.code());
+        Ok(topics.into_iter().map(|it| it.name).collect())
     }
 
     /// The free bytes of each broker of Chronik, which has one directory.

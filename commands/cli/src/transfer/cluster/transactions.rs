@@ -1,12 +1,24 @@
-//! Open transactions, as their partitions and their coordinators know them (KIP-664).
+//! Transactions, as their partitions and their coordinators know them (KIP-664).
+
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use chronik_admin::transactions;
-use chronik_client::ClientResult;
+use chronik_client::{
+    ClientError, ClientResult, IfMissing, LATEST, LogMark, OrRefused, Target, Topic, calls, check,
+};
 use chronik_mirror::check::OpenTransaction;
-use chronik_model::PartitionIndex;
+use chronik_model::codec::field::Field;
+use chronik_model::{ErrorCode, Form, PartitionIndex, TopicName};
+use chronik_protocol::ApiKey;
+use chronik_protocol::own::OwnRequest;
+use chronik_protocol::own::handover::{HandoverRequest, HandoverResponse, HandoverStep};
 
 use super::Cluster;
 use super::logs::Named;
+
+/// Most partitions of one DescribeProducers. Each may have many producers.
+const PARTITIONS_AT_ONCE: usize = 100;
 
 impl Cluster {
     /// See [`transactions::open`].
@@ -26,5 +38,94 @@ impl Cluster {
             });
             Ok(open.collect())
         })
+    }
+
+    /// The high watermarks of `__transaction_state`, or none if it does not exist. It is asked once only.
+    pub fn transaction_log_ends(&mut self) -> ClientResult<Vec<i64>> {
+        let what = "read the ends of __transaction_state";
+        let name = TopicName::new("__transaction_state").expect("it is a valid name");
+        let call = calls::metadata(Some(&[name]), IfMissing::Fail);
+        let mut topics = self.client.ask_any(&call)?.topics;
+        topics.retain(|it| it.error_code != ErrorCode::UnknownTopicOrPartition.code());
+        (topics.iter()).try_for_each(|it| check(it.error_code, None, what))?;
+        let ends = self.offsets(&topics, LogMark::uncommitted(LATEST), false);
+        let ends: Result<_, String> = ends.into_iter().flatten().collect();
+        ends.map_err(|why| ClientError::cannot(what, why))
+    }
+
+    /// A transactional id whose commit has not reached all of its partitions. Brokers before Kafka 3.0 tell none.
+    pub fn unfinished_commit(&mut self) -> ClientResult<Option<String>> {
+        let call = calls::list_transactions(&[], &["PrepareCommit"]);
+        for node in self.client.nodes()? {
+            let ids = match self.client.call(Target::Broker(node), &call) {
+                Err(ClientError::Unsupported { .. }) => continue,
+                listed => listed?.or_refused("list the transactions")?,
+            };
+            if let Some(id) = ids.into_iter().next() {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the client may describe any transactional id. Brokers list no others.
+    pub fn may_describe_transactions(&mut self) -> ClientResult<bool> {
+        let call = calls::describe_transactions(&["chronik-backup-0".to_owned()]);
+        let denied = ErrorCode::TransactionalIdAuthorizationFailed.code();
+        match self.with_retries(None, |it| it.client.call(Target::Any, &call)) {
+            Err(ClientError::Unsupported { .. }) => Ok(true),
+            states => Ok(states?.iter().all(|it| it.error_code != denied)),
+        }
+    }
+
+    /// Whether a transaction may have written to one of these topics: all but a clear "no" of their leaders.
+    pub fn may_have_transactions(&mut self, topics: &[Topic]) -> bool {
+        let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+        for topic in topics {
+            for partition in &topic.partitions {
+                let name = (topic.name.clone(), partition.index);
+                if let Some(leader) = partition.leader {
+                    by_leader.entry(leader).or_default().push(name);
+                }
+            }
+        }
+        let is_plain =
+            |it: &calls::ProducerState| it.coordinator_epoch < 0 && it.current_txn_start_offset < 0;
+        let mut chunks = (by_leader.iter())
+            .flat_map(|(leader, all)| all.chunks(PARTITIONS_AT_ONCE).map(|it| (*leader, it)));
+        !chunks.all(|(leader, names)| {
+            let call = calls::describe_producers(names);
+            let told = self.client.call(Target::Broker(leader), &call);
+            let told = told.unwrap_or_default();
+            let producers_of = |name| told.get(name)?.as_ref().ok();
+            let mut producers = names.iter().map(producers_of);
+            producers.all(|it| it.is_some_and(|all| all.iter().all(is_plain)))
+        })
+    }
+
+    /// Asks all transaction coordinators to let producers wait for `duration`, or no longer if that is zero. It is asked once only.
+    pub fn pause_transactions(&mut self, duration: Duration) -> ClientResult<()> {
+        let what = "pause transactions";
+        let level = self.client.call(Target::Any, &calls::feature_level())?;
+        if level < Some(Form::Field("transaction pause").level()) {
+            let why = "only Chronik can, from feature version 4 on";
+            return Err(ClientError::cannot(what, why));
+        }
+        let duration_ms = duration.as_millis().try_into().unwrap_or(i32::MAX);
+        let request = HandoverRequest {
+            mirror: String::new(),
+            step: HandoverStep::Pause { duration_ms },
+        };
+        let request = OwnRequest::<{ ApiKey::Handover.code() }>(request.encode());
+        for node in self.client.nodes()? {
+            let answer = self.client.call(Target::Broker(node), &request)?;
+            let answer = HandoverResponse::decode(&answer.0);
+            if let Some(code) = answer.map_err(|why| ClientError::cannot(what, why))?.error {
+                let advice = "that needs Alter on the cluster";
+                let advice = (code == ErrorCode::ClusterAuthorizationFailed).then_some(advice);
+                return Err(ClientError::refused(what, code.code(), advice));
+            }
+        }
+        Ok(())
     }
 }

@@ -3,6 +3,7 @@
 mod ends;
 mod imports;
 mod lives;
+mod pauses;
 mod random;
 mod records;
 
@@ -202,7 +203,8 @@ fn first_code(response: &TxnResponse) -> ErrorCode {
         TxnResponse::Producer(_)
         | TxnResponse::Described(_)
         | TxnResponse::Listed(_)
-        | TxnResponse::Imported(_) => {
+        | TxnResponse::Imported(_)
+        | TxnResponse::Paused => {
             panic!("{response:?} has no code")
         }
     }

@@ -82,6 +82,10 @@ fn reading_needs_describe_on_the_cluster_and_writing_needs_alter() {
         (of_handover(handover(HandoverStep::List)), true),
         (of_handover(groups()), false),
         (of_handover(producers()), false),
+        (
+            of_handover(handover(HandoverStep::Pause { duration_ms: 1 })),
+            false,
+        ),
         ((ApiKey::Remote, RemoteRequest::Describe.encode()), true),
         ((ApiKey::Remote, recovery.encode()), false),
         ((ApiKey::Remote, giving_up.encode()), false),
@@ -117,6 +121,8 @@ fn a_handover_has_these_bytes_and_no_part_of_them_is_read() {
     let long = |value: i64| value.to_be_bytes();
     let (one, writer) = (&1_i32.to_be_bytes(), &[&long(7)[..], &[1]].concat());
     check(&handover(HandoverStep::List), &[b"\0\x01m\0"]);
+    let pause = handover(HandoverStep::Pause { duration_ms: 1 });
+    check(&pause, &[b"\0\x01m\x03", one]);
     let offset = [b"\0\x01t", &one[..], &long(9), b"\0\x01x"].concat();
     let group = [b"\0\x01g\x02", &one[..], &offset, &long(5), b"\0\x01n"].concat();
     check(

@@ -1,0 +1,35 @@
+"""Brokers do not list what a user may not describe. A backup by such a user fails, unless a flag allows it."""
+
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from backup.backups import backup, refusal
+from security.acls import AUTHORIZER, Acl, grant
+from support import flink_ids
+from support.admin import create_topic
+from support.exchange import Peer
+
+pytestmark = pytest.mark.chronik_only
+
+GUARDED = AUTHORIZER | {"allow.everyone.if.no.acl.found": "true", "transaction.state.log.num.partitions": "1"}
+
+
+@pytest.mark.parametrize(
+    ("kind", "name", "word"), [("Topic", "pay", "pay"), ("TransactionalId", "*", "transactional ids")]
+)
+def test_what_the_user_may_not_describe_ends_a_backup(started, tmp_path: Path, kind: str, name: str, word: str):
+    source = started(GUARDED)
+    for topic in ("orders", "pay"):
+        create_topic(source.bootstrap, topic)
+    flink_ids.create(source.bootstrap, ["job"])
+    with closing(Peer(source)) as admin:
+        grant(admin, Acl("ann", "All", kind, name))
+
+    said = refusal(1, "create", tmp_path, brokers=source.bootstrap)
+    assert word in said and "--allow-denied" in said and not list(tmp_path.glob("snapshots/*"))
+    report = backup("create", tmp_path, "--allow-denied", brokers=source.bootstrap)
+    assert not report["complete"] and word in str(backup("list", tmp_path))
+    if kind == "Topic":
+        assert backup("create", tmp_path, "--exclude", "pay", brokers=source.bootstrap)["complete"]
