@@ -174,6 +174,7 @@ mod chosen {
         DiskNeverSlowsDown: "background work takes the delay of a disk that others keep busy for its own",
         CatchUpStaysSmall: "a catch-up keeps its small answers although its lag grows",
         NewReplicasAtOnce: "a node opens all new replicas that it follows in one step",
+        NewReplicaKeepsLog: "a compacted log that was never in sync goes on under another leader",
         KeptBatchHoldsAnswer: "a follower keeps a whole answer in memory for a large batch that is only a part of it",
         LaterCommitVouches: "a commit counts as durable once one that began later is written",
         OldPositionCounts: "a follower's position counts although it is one of an earlier leader epoch",

@@ -478,7 +478,9 @@ impl Shard {
             let reports = QuorumInput::Reports(std::mem::take(&mut self.reports));
             out.messages.push(Message::Quorum(reports));
         }
-        self.maintenance.compact(now, &mut self.replicas, out);
+        let has_lease = self.resignations.has_lease(now.mono);
+        self.maintenance
+            .compact(now, has_lease, &mut self.replicas, out);
         self.answer_trim(out);
         self.time_disk_waits(now.mono);
         self.stopwatch

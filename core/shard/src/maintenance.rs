@@ -147,8 +147,14 @@ impl Maintenance {
         self.compaction = backoff;
     }
 
-    /// Takes the next step of a compaction, if it is time for one.
-    pub(super) fn compact(&mut self, now: Now, replicas: &mut Replicas, out: &mut ShardOutputs) {
+    /// Takes the next step of a compaction, if it is time for one. Without a lease, the ISRs of the view may be outdated.
+    pub(super) fn compact(
+        &mut self,
+        now: Now,
+        has_lease: bool,
+        replicas: &mut Replicas,
+        out: &mut ShardOutputs,
+    ) {
         let is_due = self.compaction.is_some_and(|due| due <= now.mono);
         if (is_due && self.take_table(replicas)) || replicas.store.compaction_is_ready() {
             // Tombstones go by the clock that expiry goes by.
@@ -157,7 +163,11 @@ impl Maintenance {
             let compacted: BTreeMap<_, _> = slots
                 .filter_map(|slot| Some((slot, committed_to_compact(replicas, slot, wall_ms)?)))
                 .into_btree();
-            let committed = |slot| compacted.get(&slot).copied();
+            let committed = |slot| {
+                let mut committed: Committed = *compacted.get(&slot)?;
+                committed.is_on_all_replicas &= has_lease;
+                Some(committed)
+            };
             out.warnings.extend(leap);
             let now = now.with_earliest(wall_ms);
             let settings = compaction_settings(replicas);

@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use chronik_controller::{LogEnd, MetadataDelta, PartitionNews, PartitionReport};
+use chronik_controller::{
+    LogEnd, MetadataDelta, PartitionImage, PartitionNews, PartitionReport, TopicImage,
+};
 use chronik_messages::{ClusterView, KnownTopics, Message, QuorumInput, ShardId, log_config};
 use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, Now, Offset, TopicPartition};
 use chronik_storage::LogSlot;
 
 use super::following::log_end;
-use super::replicas::Replicas;
+use super::replicas::{OpenLog, Replicas};
 use super::{Shard, ShardOutputs};
 
 impl Shard {
@@ -147,14 +149,7 @@ impl Shard {
         if state.replicas.len() > 1 {
             self.pulse.start(now.mono);
         }
-        let mut log = self.replicas.open_log(view, topic, partition);
-        let has_position = log.followed_in == Some(state.leader_epoch);
-        if view.is_current && !has_position && self.replicas.gives_up(log.slot, view, state, out) {
-            // The new leader may have the batches that wait here.
-            self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
-            self.drop_replica(partition, out);
-            log = self.replicas.open_log(view, topic, partition);
-        }
+        let log = self.open_replica(view, topic, partition, state, out);
         self.maintenance
             .note_written(now, &mut self.replicas, log.slot);
         if let Some(restore) = topic.restore {
@@ -202,6 +197,33 @@ impl Shard {
             news,
         });
         self.reports.extend(report.filter(|_| view.is_current));
+    }
+
+    /// The log of a replica. One that can not go on is replaced by an empty one.
+    fn open_replica(
+        &mut self,
+        view: &ClusterView,
+        topic: &TopicImage,
+        partition: TopicPartition,
+        state: &PartitionImage,
+        out: &mut ShardOutputs,
+    ) -> OpenLog {
+        let mut log = self.replicas.open_log(view, topic, partition);
+        let has_position = log.followed_in == Some(state.leader_epoch);
+        if view.is_current
+            && !has_position
+            && (self.replicas.gives_up(log.slot, view, state, out)
+                || self.replicas.may_miss_tombstones(log, view, state, out))
+        {
+            // The new leader may have the batches that wait here.
+            self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
+            self.drop_replica(partition, out);
+            log = self.replicas.open_log(view, topic, partition);
+        }
+        if view.is_current && state.is_eligible(view.node_id) {
+            self.replicas.note_eligible(partition);
+        }
+        log
     }
 
     /// The partition has no replica on this node. The same view may have unregistered the node.

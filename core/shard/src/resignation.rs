@@ -58,6 +58,11 @@ impl Resignations {
         (self.due != Mono::MAX).then_some(self.due)
     }
 
+    /// Whether the controller has confirmed the node's metadata lately.
+    pub(super) fn has_lease(&self, now: Mono) -> bool {
+        now < self.until
+    }
+
     /// For how long a follower has sent no Fetch and no ping.
     pub(super) fn silence(&self, now: Mono, node_id: NodeId) -> Duration {
         let known = self.followers.get(&node_id);

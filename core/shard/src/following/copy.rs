@@ -201,10 +201,11 @@ impl Replicas {
 
 #[cfg(test)]
 mod tests {
+    use chronik_controller::{ControllerRequest, Reassign};
     use chronik_messages::log_config;
     use chronik_model::batch::{BatchBuilder, BatchSpec};
     use chronik_model::config::TopicConfig;
-    use chronik_model::{LogId, Now, PartitionIndex, TopicId, TopicPartition};
+    use chronik_model::{LogId, NodeId, Now, PartitionIndex, TopicId, TopicPartition};
     use chronik_storage::checkpoint::Vote;
     use chronik_storage::log::PartitionLog;
     use chronik_test_cluster::Cluster;
@@ -322,6 +323,46 @@ mod tests {
     chronik_model::killed_by!(
         KeptBatchHoldsAnswer,
         large_batches_keep_their_answer_in_memory_only_if_they_are_nearly_all_of_it
+    );
+
+    /// The end of a log with one record once a new leader epoch begins. Its replica is being added, or else in sync.
+    fn end_in_next_epoch(policy: &str, is_added: bool) -> i64 {
+        let (mut cluster, mut shard) = (Cluster::with_failover(), empty_shard());
+        let replicas: &[i32] = if is_added { &[2] } else { &[2, 1] };
+        let topic_id = cluster.create_on("t", &[replicas], &[("cleanup.policy", policy)]);
+        let partition = crate::testing::first_partition(topic_id);
+        cluster.send(ControllerRequest::Reassign(Reassign {
+            partitions: vec![(partition, Some(vec![NodeId(2), NodeId(1)]))],
+            may_change_factor: true,
+            throttle: None,
+        }));
+        let out = &mut ShardOutputs::default();
+        shard.step(Now::default(), whole_view(&cluster.view), out);
+        let slot = shard.replicas.slot_of(partition).unwrap();
+        let mut followed = Followed::new(slot, LeaderEpoch(0));
+        let records = Bytes::from(batch(0, 0));
+        shard
+            .replicas
+            .append_copies(&mut followed, &records)
+            .unwrap();
+        shard.replicas.store.end_run();
+        shard.step(Now::default(), whole_view(&cluster.view), out);
+        assert_eq!(shard.replicas.held_log(slot).log_end, Offset(1));
+        shard.replicas.note_followed(partition, LeaderEpoch::NONE);
+        shard.step(Now::default(), whole_view(&cluster.view), out);
+        let slot = shard.replicas.slot_of(partition).unwrap();
+        shard.replicas.held_log(slot).log_end.0
+    }
+
+    #[test]
+    fn j23_a_compacted_log_that_was_never_in_sync_is_copied_from_one_leader() {
+        assert_eq!(end_in_next_epoch("compact", true), 0);
+        assert_eq!(end_in_next_epoch("compact", false), 1);
+        assert_eq!(end_in_next_epoch("delete", true), 1);
+    }
+    chronik_model::killed_by!(
+        NewReplicaKeepsLog,
+        j23_a_compacted_log_that_was_never_in_sync_is_copied_from_one_leader
     );
 
     #[test]
