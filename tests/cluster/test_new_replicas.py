@@ -5,8 +5,10 @@ import itertools
 import pytest
 from confluent_kafka.admin import NewTopic
 
+from support import raw, wire
 from support.clusters import Cluster
-from support.deadline import PATIENCE_S, wait_until
+from support.deadline import PATIENCE_S, wait_until, watch
+from support.exchange import error_codes
 from support.nodes import Node
 from support.producing import write_records
 from support.reading import read_topic
@@ -62,3 +64,24 @@ def test_a_node_that_gets_a_partition_back_has_no_deleted_keys(cluster: Cluster)
     away.start()
     move(cluster, [away])
     assert keys(away) == expected
+
+
+def test_a_new_replica_knows_the_retry_of_a_deleted_batch(cluster: Cluster):
+    cluster.start()
+    old, new, _ = cluster.nodes
+    create(cluster, [old], {})
+    request = raw.produce_request("t", 0, raw.record_batch(b"once", (7, 0, 0)))
+
+    def offset_at(node: Node) -> int:
+        with wire.Connection(node.port, PATIENCE_S, node.host) as connection:
+            results = lambda: raw.produce_result(connection.exchange(request))
+            return watch("an offset", results, lambda it: it[0] == 0)[1]
+
+    assert offset_at(old) == 0
+    deleted = [{"name": "t", "partitions": [{"partitionIndex": 0, "offset": 1}]}]
+    assert not any(error_codes(call(old, ask("DeleteRecords", "", timeoutMs=30_000, topics=deleted))))
+    move(cluster, [new])
+    assert offset_at(new) == 0
+    new.kill9()
+    new.start()
+    assert offset_at(new) == 0

@@ -64,6 +64,11 @@ impl Shard {
             bound = bound.and(Err(ErrorCode::UnknownLeaderEpoch));
         }
         fetched.error = bound.err().unwrap_or(ErrorCode::None);
+        let is_deleted =
+            bound == Err(ErrorCode::OffsetOutOfRange) && part.offset < fetched.log_start;
+        if is_deleted && follower.is_some() {
+            replicas.add_base_of_deleted(slot, fetched);
+        }
         let rack = fetch
             .rack
             .as_deref()

@@ -51,6 +51,7 @@ impl Form<'_> {
         match self {
             // Level 4, which is not released.
             Self::Field("continued offset" | "replica limit") => FOUR,
+            Self::Field("deleted producers") => FOUR,
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
             Self::Record(24, 1) | Self::Field("unreached") => FOUR,
             Self::Field("transaction pause") => FOUR,
@@ -204,6 +205,7 @@ mod tests {
         "clock",
         "continued offset",
         "address range",
+        "deleted producers",
         "handed over",
         "lag",
         "longest transaction",

@@ -34,9 +34,9 @@ impl Shard {
             "a leader copies nothing"
         );
         let is_out_of_range = found.error_code == ErrorCode::OffsetOutOfRange.code();
-        let has_base = found.error_code == ErrorCode::OffsetMovedToTieredStorage.code()
-            && !found.records.is_empty()
-            && self.replicas.takes_base(slot);
+        let is_moved = found.error_code == ErrorCode::OffsetMovedToTieredStorage.code();
+        let has_base = !found.records.is_empty()
+            && (is_out_of_range || (is_moved && self.replicas.takes_base(slot)));
         let has_failed =
             found.error_code != ErrorCode::None.code() && !is_out_of_range && !has_base;
         // The views of the two nodes differ, or one of them has trouble with its disk.

@@ -2,11 +2,13 @@
 //! published end. So a follower needs no store.
 //!
 //! The base takes the place of the records in an answer with OFFSET_MOVED_TO_TIERED_STORAGE. Without one the follower asks again.
+//! A log without tiers sends one with OFFSET_OUT_OF_RANGE, for the producers of the batches that it has deleted (rule T6).
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use chronik_messages::{FetchPart, FetchedPart, ReplyPiece};
+use chronik_model::level::Form;
 use chronik_model::tier::Heads;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, mutant};
 use chronik_storage::LogSlot;
@@ -70,6 +72,19 @@ impl Tiering {
 }
 
 impl Replicas {
+    /// Adds the base at the log start to the answer for a follower whose position is deleted.
+    #[cold]
+    pub(crate) fn add_base_of_deleted(&self, slot: LogSlot, fetched: &mut FetchedPart) {
+        let log = self.held_log(slot);
+        let is_known = Form::Field("deleted producers").level() <= self.view().image.level();
+        let is_wanted = is_known && !log.producers.is_empty() && !self.is_tiered(log.partition);
+        if is_wanted && let Some(base) = base_below(log, log.log_start) {
+            let end = log.log_start;
+            let bytes = SentBase { end, base }.seal();
+            (fetched.bytes, fetched.records) = (bytes.len(), vec![ReplyPiece::Memory(bytes)]);
+        }
+    }
+
     /// A follower begins anew at the base that the leader of `epoch` has sent.
     ///
     /// # Errors
@@ -88,8 +103,12 @@ impl Replicas {
         }
         self.take_base(slot, log_start..end, base)
             .map_err(|it| wrong(&it))?;
+        let why = match log_start < end {
+            true => "the bucket has the records",
+            false => "its leader has nothing",
+        };
         out.notes.push(format!(
-            "{}: begins anew at offset {end}, as the bucket has the records before that",
+            "{}: begins anew at offset {end}, as {why} before that",
             self.held_log(slot).directory
         ));
         Ok(())
