@@ -129,6 +129,11 @@ fn redrive(args: &RedriveArgs, client: &mut Client) -> ClientResult<Output> {
         execute: args.execute,
     };
     let counts = redrive.run(client)?;
+    if counts.iter().any(|it| it.later > 0) {
+        warn(
+            "some dead letters are left, as the group has unfinished records before theirs. Run the command again when it has finished those, or copy to the topic that the records are from",
+        );
+    }
     if let Some(delay_ms) = redrive.delay_ms(client) {
         let (group, delay) = (&args.group, age(delay_ms));
         warn(&format!(

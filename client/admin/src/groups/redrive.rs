@@ -5,12 +5,15 @@
 //!
 //! A run that selects by key or time leaves that place alone, or it would pass over the other dead letters for good.
 //!
+//! Any producer can write what looks like a dead letter. So the group's state decides which originals are copied: only a
+//! user with Read on a topic can give a group a start offset there, or move it.
+//!
 //! A copy has the present time. With that of its original, retention could delete it at once.
 //!
 //! It copies because a finished record cannot become available again: its state has merged with
 //! that of its neighbours.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_client::{
@@ -69,6 +72,8 @@ described! {
         pub copies: u64,
         /// Records that are gone, and are not in the dead letter either.
         pub missing: u64,
+        /// Dead letters that are left for a later run, as the group has yet to finish the records up to one of theirs.
+        pub later: u64,
     }
 }
 
@@ -76,8 +81,10 @@ described! {
 struct Run<'a> {
     redrive: &'a Redrive,
     client: &'a mut Client,
-    /// The partitions that the group reads. Whoever can write a dead letter must not get records of others copied.
-    sources: BTreeSet<(TopicName, i32)>,
+    /// The partitions in which the group has begun, each with its first unfinished offset.
+    sources: BTreeMap<(TopicName, i32), Offset>,
+    /// The first dead letter of this partition that is left for a later run.
+    first_left: Option<Offset>,
     /// The batch of originals that was read last, with its place.
     last_read: Option<((TopicName, i32), Vec<OwnedRecord>)>,
     pending: Vec<OwnedRecord>,
@@ -161,9 +168,14 @@ impl Redrive {
             ));
         }
         let sources = shared::starts(client, &self.group)?.into_iter();
+        let sources = sources.filter_map(|(it, (_, stored))| {
+            let first = stored.first_unfinished.filter(|_| it.offset >= 0)?;
+            Some(((it.topic, it.partition), Offset(first)))
+        });
         let mut run = Run {
             redrive: self,
-            sources: sources.map(|(it, _)| (it.topic, it.partition)).into_btree(),
+            sources: sources.into_btree(),
+            first_left: None,
             client,
             last_read: None,
             pending: Vec::new(),
@@ -198,6 +210,7 @@ impl Run<'_> {
         mut next: Offset,
         end: Offset,
     ) -> ClientResult<()> {
+        self.first_left = None;
         while next < end {
             let Some((letters, behind)) = read(self.client, (topic, index), next)? else {
                 let what = format!("read {topic} [{}] from offset {next}", index.0);
@@ -218,7 +231,7 @@ impl Run<'_> {
                 let place = Move {
                     topic: topic.to_string(),
                     partition: index.0,
-                    new: next.0,
+                    new: self.first_left.unwrap_or(next).0,
                     ..Move::default()
                 };
                 commit(&self.redrive.progress_group(), &[place], self.client)?;
@@ -238,12 +251,15 @@ impl Run<'_> {
         if since_ms.is_some_and(|ms| letter.timestamp < ms) || (has_copy && has_other_key(letter)) {
             return Ok(());
         }
+        // A copy in its own topic gets no new reader.
+        let is_given =
+            source.0 == self.redrive.to || self.sources.get(&source).is_some_and(|it| offset < *it);
         let timestamp_ms = header(letter, "timestamp").and_then(|it| it.parse::<i64>().ok());
         // A topic that was created again has other records at the same offsets. Its id does not tell: a restore changes it.
         let original = self.original(&source, offset)?.filter(|it| {
             let it = it.view();
             timestamp_ms.is_none_or(|ms| ms == it.timestamp)
-                && (!has_copy || (it.key, it.value) == (letter.key, letter.value))
+                && (!has_copy || (is_given && (it.key, it.value) == (letter.key, letter.value)))
         });
         // A record that is missing may have had the key, so it is counted.
         if (original.as_ref()).is_some_and(|it| has_other_key(&it.view())) {
@@ -257,6 +273,13 @@ impl Run<'_> {
                 partition: *partition,
                 ..Redriven::default()
             });
+        // The stored place can not pass over one dead letter, so those behind it wait too.
+        let is_behind = self.first_left.is_some() && !self.redrive.is_selective();
+        if is_behind || (original.is_some() && !is_given) {
+            counts.later += 1;
+            self.first_left.get_or_insert(letter.offset);
+            return Ok(());
+        }
         let record = match original {
             Some(original) => {
                 counts.originals += 1;
@@ -294,7 +317,7 @@ impl Run<'_> {
             records.get(at).cloned()
         };
         let known = find(&self.last_read);
-        if known.is_some() || !self.sources.contains(source) {
+        if known.is_some() || !self.sources.contains_key(source) {
             return Ok(known);
         }
         let read = read(self.client, (&source.0, PartitionIndex(source.1)), offset)?;

@@ -11,7 +11,7 @@ use chronik_client::{
 use chronik_client_core::calls::{
     self, CommittedOffset, EARLIEST, IfMissing, LATEST, PartitionName,
 };
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use super::progress::Progress;
@@ -292,8 +292,12 @@ fn select(
     to: ResetTo,
 ) -> ClientResult<Targets> {
     let name = |it: &Committed| (it.topic.clone(), PartitionIndex(it.partition));
+    // To join a topic needs only Describe. A start offset would say that the group may read it.
+    let begun = offsets.iter().filter(|it| it.offset >= 0);
+    let begun: BTreeSet<&TopicName> = begun.map(|it| &it.topic).into_btree();
+    let read = offsets.iter().filter(|it| begun.contains(&it.topic));
     let names = match topics.is_empty() {
-        true => offsets.iter().map(name).collect(),
+        true => read.map(name).collect(),
         false => TopicSelection::resolve(client, topics)?,
     };
     Ok(names.into_iter().map(|it| (it, to)).collect())

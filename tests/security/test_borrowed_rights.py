@@ -1,0 +1,68 @@
+"""Nothing acts with more rights than the user whose input it follows."""
+
+import json
+from contextlib import closing
+
+import pytest
+
+from security.acls import Acl
+from security.logins import ADMIN, Login, Session
+from security.tenants import ANN, PAY, Tenants
+from support.deadline import PATIENCE_S, wait_until
+
+pytestmark = pytest.mark.chronik_only
+
+
+@pytest.fixture(scope="module")
+def tenants(request: pytest.FixtureRequest) -> Tenants:
+    return Tenants(request)
+
+
+def values(tenants: Tenants, login: Login, topic: str) -> list[str]:
+    return tenants.run(login, "consume", topic, "-b", "-e", "--format", "value").stdout.split()
+
+
+def imitate_letter(tenants: Tenants, group: str, topic: str, offset: int) -> None:
+    named = {"topic": topic, "partition": "0", "offset": str(offset), "group": group}
+    headers = [{"name": f"__dlq.errors.{key}", "value": it} for key, it in named.items()]
+    tenants.run(ANN, "produce", f"{group}.letters", "--format", "json", json.dumps({"value": None, "headers": headers}))
+
+
+def redrive(tenants: Tenants, group: str) -> list[dict]:
+    words = ("group", "redrive", group, "--from", f"{group}.letters", "--to", f"{group}.again", "--execute")
+    return json.loads(tenants.run(ADMIN, *words, "-o", "json").stdout)
+
+
+def test_redrive_copies_nothing_of_a_topic_that_the_group_has_only_joined(tenants: Tenants):
+    tenants.run(PAY, "produce", "pay.roll", "salary")
+    tenants.run(ANN, "topic", "create", "ann.g.again")
+    tenants.grant(Acl("ann", "Describe", "Topic", "pay.roll"))
+    with closing(Session(tenants.node, ANN)) as session:
+        session.ask("FindCoordinator", keyType=0, coordinatorKeys=["ann.g"])
+        beat = lambda epoch, **more: session.ask(
+            "ShareGroupHeartbeat", groupId="ann.g", memberId="m", memberEpoch=epoch, **more
+        )
+        join = lambda: beat(0, subscribedTopicNames=["pay.roll"]).get("assignment") or {}
+        wait_until("an assignment", PATIENCE_S, lambda: join().get("topicPartitions"))
+        beat(-1)
+    tenants.run(ADMIN, "group", "reset-offsets", "ann.g", "--all-topics", "--to-latest", "--execute", status=None)
+    imitate_letter(tenants, "ann.g", "pay.roll", 0)
+    (row,) = redrive(tenants, "ann.g")
+    assert values(tenants, ANN, "ann.g.again") == [] and row["missing"] == 1
+
+
+def test_redrive_leaves_a_record_until_the_group_has_come_to_it(tenants: Tenants):
+    tenants.run(ADMIN, "topic", "create", "pay.jobs", "ann.h.again", "--partitions", 1)
+    tenants.run(PAY, "produce", "pay.jobs", "first", "second", "third")
+    reset = ("group", "reset-offsets", "ann.h", "--share", "--topic", "pay.jobs", "--execute", "--to-offset")
+    tenants.run(ADMIN, *reset, 2)
+    tenants.run(ANN, "topic", "create", "ann.h.letters", "--partitions", 1)
+    for offset in (0, 2, 1):
+        imitate_letter(tenants, "ann.h", "pay.jobs", offset)
+    for originals in (1, 0):
+        (row,) = redrive(tenants, "ann.h")
+        assert values(tenants, ANN, "ann.h.again") == ["first"]
+        assert (row["originals"], row["later"]) == (originals, 2)
+    tenants.run(ADMIN, *reset, 3)
+    redrive(tenants, "ann.h")
+    assert sorted(values(tenants, ANN, "ann.h.again")) == ["first", "second", "third"]
