@@ -5,9 +5,10 @@ from contextlib import closing
 
 import pytest
 
-from security.acls import Acl
+from schemas.registries import fixed
+from security.acls import PREFIXED, Acl
 from security.logins import ADMIN, Login, Session
-from security.tenants import ANN, PAY, Tenants
+from security.tenants import ANN, PAY, Tenants, header
 from support.deadline import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.chronik_only
@@ -66,3 +67,39 @@ def test_redrive_leaves_a_record_until_the_group_has_come_to_it(tenants: Tenants
     tenants.run(ADMIN, *reset, 3)
     redrive(tenants, "ann.h")
     assert sorted(values(tenants, ANN, "ann.h.again")) == ["first", "second", "third"]
+
+
+def test_an_alias_needs_a_right_on_its_target_and_no_deletion_follows_it(tenants: Tenants):
+    registry, alias = tenants.registry, {"alias": "pay.a-value"}
+    registry.register("pay.a-value", fixed(1), **header(PAY))
+    registry.register("ann.a-value", fixed(2), **header(ANN))
+    status = registry.ask("PUT /config/ann.a-value", alias, **header(ANN))[0]
+    # As an earlier release may have stored it.
+    registry.get("PUT /config/ann.a-value", alias, **header(ADMIN))
+    for more in ((), ("--permanent",)):
+        said = tenants.run(ADMIN, "schema", "delete", "ann.a-value", *more, status=None).stderr
+        assert registry.get("GET /subjects/pay.a-value/versions", **header(PAY)) == [1]
+        assert "ann.a-value is an alias" in said
+    assert registry.error("DELETE /subjects/ann.a-value/versions/1", **header(ADMIN)) == 42205
+    assert status == 403
+
+
+def test_a_subject_has_the_acls_of_its_topic_in_every_context(tenants: Tenants):
+    registry, eve = tenants.registry, Login(ADMIN.mechanism, "eve", "password-of-eve")
+    with closing(Session(tenants.node)) as session:
+        session.add_user(eve)
+    tenants.grant(Acl("eve", "All", "Topic", "*"), Acl("eve", "All", "Topic", "pay", PREFIXED).denied())
+    registry.register(":.prod:pay.c-value", fixed(3), **header(ADMIN))
+    for line in ("GET /subjects/:.prod:pay.c-value/versions/1", "DELETE /contexts/.prod/subjects/pay.c-value"):
+        assert registry.error(line, **header(eve)) == 40301
+        registry.get(line, **header(PAY))
+
+
+def test_an_owner_learns_who_refers_to_a_schema(tenants: Tenants):
+    registry = tenants.registry
+    registry.register("pay.b-value", fixed(4), **header(PAY))
+    tenants.grant(Acl("ann", "Describe", "Topic", "pay.b"))
+    references = [{"name": "F", "subject": "pay.b-value", "version": 1}]
+    hers = registry.register("ann.b-value", {"schema": '["null", "F"]', "references": references}, **header(ANN))
+    assert registry.get("GET /subjects/pay.b-value/versions/1/referencedby", **header(PAY)) == [hers]
+    assert "version 1 of ann.b-value" in registry.ask("DELETE /subjects/pay.b-value", **header(PAY))[1]["message"]

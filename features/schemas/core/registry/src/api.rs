@@ -230,7 +230,19 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// The same. A name that the default context lacks is looked for in the others, as clients without a context expect.
+    /// The subject that the path names, for a change that needs `operation` and must hit no other subject.
+    fn own_subject(&mut self, operation: Operation) -> Result<String, Refusal> {
+        let named = self.scope();
+        self.require(operation, Some(&named))?;
+        if self.subject() == named {
+            return Ok(named);
+        }
+        Err(Refusal::not_permitted(format!(
+            "Subject {named} is an alias: name the subject itself, or first remove the alias with DELETE /config/{named}"
+        )))
+    }
+
+    /// As [`Self::subject`]. A name that the default context lacks is looked for in the others, as clients without a context expect.
     fn subject_anywhere(&self) -> String {
         let (subject, image) = (self.subject(), self.image);
         let exists = |it: &str| image.versions(it).next().is_some();

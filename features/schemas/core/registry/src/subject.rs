@@ -52,12 +52,11 @@ pub(crate) fn has_prefix(subject: &str, prefix: &str) -> bool {
     }
 }
 
-/// The topic whose ACLs hold for `subject`.
+/// The topic whose ACLs hold for `subject`, in every context.
 pub(crate) fn topic_of(subject: &str) -> &str {
-    let topic = subject.strip_suffix("-value");
-    topic
-        .or_else(|| subject.strip_suffix("-key"))
-        .unwrap_or(subject)
+    let name = split(subject).1;
+    let topic = name.strip_suffix("-value");
+    topic.or_else(|| name.strip_suffix("-key")).unwrap_or(name)
 }
 
 /// Refuses what can not name a scope of settings: a subject or a context.

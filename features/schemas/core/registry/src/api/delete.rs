@@ -8,8 +8,7 @@ use crate::record::{DeleteSubjectValue, Key, SchemaValue};
 use crate::{Refusal, Version, subject};
 
 pub(super) fn version(step: &mut Step<'_>) -> Answer {
-    let (subject, is_permanent) = (step.subject(), step.request.is_set("permanent"));
-    step.require(Delete, Some(&subject))?;
+    let (subject, is_permanent) = (step.own_subject(Delete)?, step.request.is_set("permanent"));
     let is_latest = version_named(step.request.value(1))?.is_none();
     let has_live = step.image.live(&subject).next().is_some();
     let version = step.version(&subject, is_permanent || !is_latest || !has_live)?;
@@ -35,8 +34,7 @@ pub(super) fn version(step: &mut Step<'_>) -> Answer {
 }
 
 pub(super) fn subject(step: &mut Step<'_>) -> Answer {
-    let (subject, is_permanent) = (step.subject(), step.request.is_set("permanent"));
-    step.require(Delete, Some(&subject))?;
+    let (subject, is_permanent) = (step.own_subject(Delete)?, step.request.is_set("permanent"));
     let mut versions: Vec<_> = step.image.versions(&subject).collect();
     let last = versions
         .last()
@@ -103,10 +101,8 @@ fn refuse_referenced(
     let Some(referrer) = step.image.referrers(version).find(|it| counts(it)) else {
         return Ok(());
     };
-    let other = match step.occasion.rights.sees(&referrer.subject) {
-        true => format!("version {} of {}", referrer.number, referrer.subject),
-        false => "the schema that refers to it".to_owned(),
-    };
+    // The caller may not see that subject, but has to know whom to ask.
+    let other = format!("version {} of {}", referrer.number, referrer.subject);
     let (number, subject) = (version.number, &version.subject);
     let why = format!(
         "One or more references exist to version {number} of {subject}: delete {other} first"

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_model::IntoBTree;
-use chronik_model::rights::Operation::Describe;
+use chronik_model::rights::Operation::{Delete, Describe};
 use serde_json::json;
 
 use super::{Answer, Step, answer, read};
@@ -124,13 +124,14 @@ pub(super) fn ids_of_guid(step: &mut Step<'_>) -> Answer {
     answer(&ids.collect::<Vec<_>>())
 }
 
-/// The ids of the schemas that refer to a version.
+/// The ids of the schemas that refer to a version. Whoever may delete it learns all, since each stands in the way.
 pub(super) fn referrers(step: &mut Step<'_>) -> Answer {
-    let version = read::named(step)?;
+    let (version, rights) = (read::named(step)?, step.occasion.rights);
+    let may_delete = rights.has(Delete, Some(subject::topic_of(&version.subject)));
     let referrers = step
         .image
         .referrers(version)
-        .filter(|it| is_listed(step, it));
+        .filter(|it| is_wanted(step, it) && (may_delete || rights.sees(&it.subject)));
     let ids: BTreeSet<i32> = referrers.map(|it| it.id).into_btree();
     answer(&step.request.page(ids.into_iter(), ALL)?)
 }

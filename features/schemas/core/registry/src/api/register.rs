@@ -24,7 +24,10 @@ pub(super) fn register(step: &mut Step<'_>) -> Answer {
     subject::check(&subject)?;
     let candidate = Candidate::read(step, subject)?;
     match candidate.id {
-        Some(id) => import(step, candidate, id),
+        Some(id) => {
+            step.own_subject(Describe)?;
+            import(step, candidate, id)
+        }
         None => find_or_add(step, candidate),
     }
 }

@@ -1,6 +1,6 @@
 //! `/config` and `/mode`, of a subject, of a context, or of all contexts.
 
-use chronik_model::rights::Operation::{Alter, AlterConfigs, Describe};
+use chronik_model::rights::Operation::{Alter, AlterConfigs, Describe, Write};
 use chronik_schema::{Level, Policy};
 use serde_json::{Map, Value, json};
 
@@ -60,6 +60,9 @@ pub(super) fn set_config(step: &mut Step<'_>) -> Answer {
     let config: Config = serde_json::from_value(fields.into()).map_err(invalid)?;
     let rules = [&config.default_rule_set, &config.override_rule_set];
     rules.into_iter().flatten().try_for_each(RuleSet::check)?;
+    if config.alias != before.alias {
+        check_alias(step, &scope, config.alias.as_deref())?;
+    }
     step.require_writable(&scope)?;
     if config != before {
         let (subject, config) = (scope.as_str(), &config);
@@ -161,6 +164,19 @@ pub(super) fn delete_mode(step: &mut Step<'_>) -> Answer {
     }
     let mode = step.image.own_mode(&scope);
     answer(&json!({"mode": mode.unwrap_or_else(|| step.image.mode(&scope))}))
+}
+
+/// Others read and register through an alias with their own rights. So whoever sets it must have those on its target.
+fn check_alias(step: &mut Step<'_>, scope: &str, alias: Option<&str>) -> Result<(), Refusal> {
+    let Some(alias) = alias.filter(|it| !it.is_empty()) else {
+        return Ok(());
+    };
+    // The audit log gets the right of the change, unless this one is lacking.
+    let of_change = step.right.take();
+    let target = subject::within(subject::context_of(scope), alias);
+    step.require(Write, Some(&target))?;
+    step.right = of_change;
+    Ok(())
 }
 
 /// Everybody may read the settings of a context.

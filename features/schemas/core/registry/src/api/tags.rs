@@ -40,8 +40,7 @@ struct Tagging {
 
 /// Registers the version in the path again, with other tags, metadata or rules.
 pub(super) fn change(step: &mut Step<'_>) -> Answer {
-    let subject = step.subject();
-    step.require(Describe, Some(&subject))?;
+    let subject = step.own_subject(Describe)?;
     let mut definition = Definition::clone(&step.version(&subject, false)?.definition);
     let tagging: Tagging = step.request.body()?;
     let mut metadata = tagging.metadata.or(definition.metadata).unwrap_or_default();

@@ -93,9 +93,13 @@ fn neither_a_reference_nor_an_alias_gives_a_right() {
         Err(40301)
     );
     registry.check(
-        r#"PUT /config/mine-key {"alias": "secret"} => {"alias": "secret"}
-        GET /subjects/mine-key/versions/2 => error 40301"#,
+        r#"PUT /config/mine-key {"alias": "secret"} => error 40301
+        PUT /config/mine-key {"alias": "mine-value"} => {"alias": "mine-value"}"#,
     );
+    let acls = registry.acls.0.take();
+    registry.check(r#"PUT /config/mine-key {"alias": "secret"} => {"alias": "secret"}"#);
+    registry.acls = Acls(acls);
+    registry.check("GET /subjects/mine-key/versions/2 => error 40301");
     assert_eq!(registry.register("mine-key", &order(3)), Err(40301));
 }
 
@@ -144,7 +148,7 @@ fn each_change_needs_its_own_right_and_names_it_for_the_audit_log() {
 fn a_context_is_listed_for_those_who_see_a_subject_of_it() {
     let mut registry = Registry::default();
     registry.register(":.mine:a", &order(1)).unwrap();
-    registry.register(":.merger:a", &order(1)).unwrap();
-    registry.acls = Acls(Some(vec![(Describe, Some(":.mine:a"))]));
+    registry.register(":.merger:b", &order(1)).unwrap();
+    registry.acls = Acls(Some(vec![(Describe, Some("a"))]));
     registry.check(r#"GET /contexts => [".", ".mine"]"#);
 }
