@@ -103,3 +103,20 @@ def test_an_owner_learns_who_refers_to_a_schema(tenants: Tenants):
     hers = registry.register("ann.b-value", {"schema": '["null", "F"]', "references": references}, **header(ANN))
     assert registry.get("GET /subjects/pay.b-value/versions/1/referencedby", **header(PAY)) == [hers]
     assert "version 1 of ann.b-value" in registry.ask("DELETE /subjects/pay.b-value", **header(PAY))[1]["message"]
+
+
+def test_a_table_has_only_the_columns_of_schemas_that_its_producers_may_read(tenants: Tenants):
+    def framed(subject: str, field: str, login: Login) -> str:
+        schema = {"type": "record", "name": "R", "fields": [{"name": field, "type": "int"}]}
+        number = tenants.registry.register(subject, {"schema": json.dumps(schema)}, **header(login))
+        return json.dumps({"value_hex": f"00{number:08x}02"})
+
+    settings = ("chronik.schema.decode=true", "chronik.table.enable=true", "chronik.table.lag.ms=100")
+    tenants.run(ANN, "topic", "create", "ann.table", "--partitions", 1, *(f"--config={it}" for it in settings))
+    tenants.grant(Acl("ann", "Describe", "Topic", "com.Shared"))
+    framed("pay.d-value", "in_both", PAY)
+    records = [framed("pay.e-value", "salary", PAY), framed("com.Shared", "in_both", ADMIN)]
+    tenants.run(ANN, "produce", "ann.table", "--format", "json", *records, framed("ann.table-value", "last", ANN))
+    load = lambda: tenants.ports["catalog"].request("GET /v1/namespaces/kafka/tables/ann_table", None, header(ANN)).body
+    wait_until("the last column", PATIENCE_S, lambda: b'"name":"last"' in load())
+    assert b"salary" not in load() and b"in_both" in load()

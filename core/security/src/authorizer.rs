@@ -5,7 +5,7 @@
 //! 3. If an ALLOW applies, the answer is yes.
 //! 4. Otherwise it is no, unless the resource has no ACL at all and `allow.everyone.if.no.acl.found` is set.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use chronik_model::rights::{Operation, ResourceType};
@@ -144,6 +144,35 @@ impl Authorizer {
         let patterns = acls.of_type(kind);
         let mut applying = patterns.flat_map(|it| it.applying(who.principal, who.host));
         applying.any(|acl| acl.is_allow() && acl.names(operation) && !is_denied(acl.name()))
+    }
+
+    /// Whether everybody who may write to `topic` or configure it may describe the topic `other`.
+    #[must_use]
+    pub fn writers_may_describe(&self, acls: &Acls, topic: &str, other: &str) -> bool {
+        // No other ACL names the wildcards, so they stand for all users and hosts that have none of their own.
+        let mut principals = BTreeSet::from([("User", WILDCARD)]);
+        let mut hosts = BTreeSet::from([WILDCARD]);
+        let of_topic = |name| acls.of_resource(ResourceType::Topic, name);
+        for pattern in of_topic(topic).chain(of_topic(other)) {
+            for (principal, host) in pattern.subjects() {
+                principals.insert(principal);
+                hosts.insert(host);
+            }
+        }
+        principals.into_iter().all(|(kind, name)| {
+            let principal = &Principal {
+                kind: kind.to_owned().into(),
+                name: name.to_owned().into(),
+            };
+            hosts.iter().all(|&host| {
+                let has = |operation, name| {
+                    let who = Subject { principal, host };
+                    (self.decide(acls, who, operation, Resource::topic(name))).is_allowed()
+                };
+                has(Operation::Describe, other)
+                    || !(has(Operation::Write, topic) || has(Operation::AlterConfigs, topic))
+            })
+        })
     }
 }
 

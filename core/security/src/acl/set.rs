@@ -172,6 +172,14 @@ impl OfResource {
         })
     }
 
+    /// The type and the name of each one's principal, and its host, or the first address of its range.
+    pub(crate) fn subjects(&self) -> impl Iterator<Item = ((&str, &str), &str)> {
+        self.0.values().flatten().map(|entry| {
+            let host = entry.host.split_once('/').map_or(&*entry.host, |it| it.0);
+            (entry.acl.principal(), host)
+        })
+    }
+
     fn all(&self) -> impl Iterator<Item = &Acl> {
         self.0.values().flatten().map(|entry| &entry.acl)
     }

@@ -181,3 +181,27 @@ fn fields_are_checked() {
     check(|it| it.pattern = 2, InvalidAcl::Number("pattern type", 2));
     check(|it| it.operation = 1, InvalidAcl::Number("operation", 1));
 }
+
+#[test]
+fn the_writers_of_a_topic_may_describe_another_only_if_each_may_from_everywhere() {
+    let ann = "allow User:ann * Write t";
+    for (lines, allows_everyone, expected) in [
+        (&[ann, "allow User:ann * Read o+"][..], false, true),
+        (&[ann, "allow User:bob * Read other"], false, false),
+        (&["allow User:ann * AlterConfigs t"], false, false),
+        (&["allow User:ann * Read t"], false, true),
+        (&[ann, "allow User:ann ::1 Read other"], false, false),
+        (&[ann, "allow User:* * Read other"], false, true),
+        (
+            &["allow User:* * All *", "deny User:bob 10.0.0.0/8 All o+"],
+            false,
+            false,
+        ),
+        (&["allow User:ann * Read other"], true, false),
+        (&[], true, true),
+    ] {
+        let authorizer = authorizer("", allows_everyone);
+        let found = authorizer.writers_may_describe(&acls(lines), "t", "other");
+        assert_eq!(found, expected, "{lines:?}");
+    }
+}

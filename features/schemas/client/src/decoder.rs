@@ -220,6 +220,13 @@ impl Decoder {
     ) -> ClientResult<Kept<Result<Known, String>>> {
         let mut session = self.registry.through(client);
         let found = session.definition(id, &part.subject(&self.topic));
+        if let Ok(Some((_, subject))) = &found
+            && !session.may_pass_on(id, subject)?
+        {
+            return Ok(Kept::miss(Err(format!(
+                "schema {id} is of a subject that not everybody may describe who may write to this topic or configure it"
+            ))));
+        }
         let parsed = found.and_then(|found| {
             let parsed = found.map(|(definition, subject)| session.known(&definition, &subject));
             parsed.transpose()

@@ -1,5 +1,6 @@
 //! A client of a schema registry: the cluster's own over the Kafka connection, or an outside one over HTTP.
 
+mod audience;
 mod decoder;
 mod difference;
 mod encoder;
@@ -21,6 +22,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
+pub use audience::Audience;
 pub use chronik_search::{Decoded, Part};
 pub use decoder::{Decode, Decoder};
 pub use difference::Difference;
@@ -40,7 +42,11 @@ const REGISTRY: i16 = ApiKey::Registry.code();
 
 /// Where schemas are kept. The default is the cluster.
 #[derive(Debug, Default, Clone)]
-pub struct Registry(Option<Arc<Outside>>);
+pub struct Registry {
+    outside: Option<Arc<Outside>>,
+    /// `None` if the client reads for itself.
+    audience: Option<Arc<dyn Audience>>,
+}
 
 /// A registry and the way to it, for a series of calls.
 #[derive(Debug)]
@@ -82,12 +88,24 @@ impl Registry {
         let outside = urls
             .or(configured.as_deref())
             .map(|it| Outside::new(it, &login, timeout).map(Arc::new));
-        Ok(Self(outside.transpose().map_err(ClientError::Usage)?))
+        Ok(Self {
+            outside: outside.transpose().map_err(ClientError::Usage)?,
+            audience: None,
+        })
+    }
+
+    /// The cluster's, for a client that reads on behalf of others. A [`Decoder`] uses only what they may read.
+    #[must_use]
+    pub fn on_behalf_of(audience: Arc<dyn Audience>) -> Self {
+        Self {
+            outside: None,
+            audience: Some(audience),
+        }
     }
 
     /// Whether somebody has named it.
     pub const fn is_outside(&self) -> bool {
-        self.0.is_some()
+        self.outside.is_some()
     }
 
     /// Calls go through `client`, unless the registry is outside.
@@ -128,7 +146,7 @@ impl Session<'_> {
         let is_unavailable = |it: &ClientResult<_>| is_patient && matches!(it, Ok((503, _)));
         let attempts = Retry::within(self.client.timeout());
         self.last_status = None;
-        let (status, body) = attempts.repeat(is_unavailable, |_| match &self.registry.0 {
+        let (status, body) = attempts.repeat(is_unavailable, |_| match &self.registry.outside {
             Some(outside) => outside
                 .send(&call)
                 .map_err(|why| ClientError::cannot(&what, why)),

@@ -13,7 +13,7 @@ use chronik_http::Node;
 use chronik_model::config::{SchemaDecode, TopicConfig, TopicTable};
 use chronik_model::{Form, IntoBTree, PartitionIndex, Principal, TopicId, TopicName};
 use chronik_node::{Client, ClusterView};
-use chronik_registry_client::Registry;
+use chronik_registry_client::{Audience, Registry};
 use chronik_runtime::sync::lock;
 use chronik_runtime::{log, spawn};
 use chronik_status::TableStatus;
@@ -61,6 +61,13 @@ struct Thread {
     status: Arc<Mutex<TableStatus>>,
     wants_commit: Arc<AtomicBool>,
     alive: Receiver<Infallible>,
+}
+
+/// The users whose records and settings tell a writer which schemas to read. The table shows those to them.
+#[derive(Debug)]
+struct Producers {
+    node: Arc<dyn Node>,
+    topic: TopicName,
 }
 
 impl Writers {
@@ -144,11 +151,15 @@ impl Writers {
         };
         let (warehouse, login) = (Arc::clone(warehouse), self.login());
         let (topic, settings) = (job.topic.clone(), job.settings.clone());
+        let registry = Registry::on_behalf_of(Arc::new(Producers {
+            node: Arc::clone(&self.node),
+            topic: topic.clone(),
+        }));
         let write = move || {
             chronik_objects::give_way();
             let writer = Writer {
                 warehouse: &warehouse,
-                registry: Registry::default(),
+                registry,
                 topic,
                 settings,
                 is_of_cluster,
@@ -181,6 +192,17 @@ impl Writers {
         Login::default()
             .through(move || node.connect(client.clone()))
             .named(CLIENT_ID)
+    }
+}
+
+impl Audience for Producers {
+    fn may_describe(&self, other: &str) -> bool {
+        let (topic, view) = (self.topic.as_str(), self.node.view());
+        other == topic
+            || view.is_some_and(|view| {
+                let authorizer = view.authorizer.as_ref();
+                authorizer.is_none_or(|it| it.writers_may_describe(view.image.acls(), topic, other))
+            })
     }
 }
 
