@@ -78,7 +78,7 @@ class Handler(QuietHandler):
             entries = "".join(entry.format(key, len(it)) for key, it in objects.items() if key.startswith(prefix))
             return 200, f"<ListBucketResult><IsTruncated>false</IsTruncated>{entries}</ListBucketResult>".encode()
         if self.command == "GET":
-            return (200, objects[key]) if key in objects else (404, b"")
+            return (200, objects[key]) if key in objects else (404, error("NoSuchKey").encode())
         if self.command == "DELETE":
             objects.pop(key, None)
             return 204, b""

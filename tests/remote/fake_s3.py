@@ -55,6 +55,12 @@ def full(request: Request, serve: Serve) -> Answer:
     return error(507, "XMinioStorageFull") if request.operation == "PUT" else serve(request)
 
 
+def gateway(status: int, *operations: str) -> Fault:
+    """Answers these requests with a page of its own, and does not pass them on."""
+    page = Answer(status, b"<html><body>No route</body></html>")
+    return lambda request, serve: page if request.operation in operations else serve(request)
+
+
 def flipped(content: bytes, bit: int = 0) -> bytes:
     """With one other bit in the last byte."""
     return content[:-1] + bytes(byte ^ (1 << bit) for byte in content[-1:])

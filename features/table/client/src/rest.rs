@@ -332,9 +332,10 @@ impl Answer {
             .map(|(status, body)| Self(status, body))
     }
 
-    /// A success, or `None` for the `expected` refusal.
+    /// A success, or `None` for the `expected` refusal. A gateway's page may have the same status, but is no JSON.
     fn unless(self, expected: u16) -> Result<Option<Self>, String> {
-        (self.0 != expected).then(|| self.success()).transpose()
+        let is_expected = self.0 == expected && serde_json::from_slice::<Value>(&self.1).is_ok();
+        (!is_expected).then(|| self.success()).transpose()
     }
 
     fn json_unless<T: DeserializeOwned>(self, expected: u16) -> Result<Option<T>, String> {

@@ -6,8 +6,8 @@ use chronik_client::plain;
 use chronik_tls::first_cause;
 use http::StatusCode;
 
-/// The codes for a bucket that is not there. Azure gives the last if it does not know the account or the caller.
-const NO_BUCKET: [&str; 3] = ["NoSuchBucket", "ContainerNotFound", "ResourceNotFound"];
+/// The codes for an object that is not there. The status alone may be that of a gateway, or of a bucket that is not there.
+const NO_OBJECT: [&str; 2] = ["NoSuchKey", "BlobNotFound"];
 /// The codes for keys that are wrong or have expired, beside the status 401.
 const BAD_KEYS: [&str; 6] = [
     "AuthenticationFailed",
@@ -74,8 +74,14 @@ impl Failure {
             return None;
         }
         let text = String::from_utf8_lossy(body);
+        if status == StatusCode::NOT_FOUND && element(&text, "Code").is_none() {
+            return Some(Self::unlike_a_bucket("its status 404 has no error code"));
+        }
         if !status.is_success() || text.contains("<Error>") || text.contains("<Error ") {
             return Some(Self::refusal(status, &text));
+        }
+        if content == Content::Nothing && !text.trim().is_empty() {
+            return Some(Self::unlike_a_bucket("it sends a page of its own"));
         }
         // The library takes any XML for a listing, and one without a token for the last.
         let is_whole = || match element(&text, "IsTruncated").as_deref() {
@@ -97,9 +103,9 @@ impl Failure {
             || (are_temporary && self.code == "AccessDenied")
     }
 
-    /// Whether the object is not there. A bucket that is not there says nothing about it.
+    /// Whether the store itself says that the object is not there.
     pub(super) fn is_absent(&self) -> bool {
-        self.status == Some(StatusCode::NOT_FOUND) && !NO_BUCKET.contains(&self.code.as_str())
+        self.status == Some(StatusCode::NOT_FOUND) && NO_OBJECT.contains(&self.code.as_str())
     }
 
     /// Whether a write that must not replace an object has found one.
@@ -176,6 +182,7 @@ mod tests {
             (200, Nothing, String::new(), None),
             (200, Object, error("InternalError"), None),
             (200, Nothing, error("InternalError"), Some(true)),
+            (200, Nothing, "<html></html>".to_owned(), Some(true)),
             (200, Listing, error("SlowDown"), Some(true)),
             (200, Listing, page(false), None),
             (200, Listing, page(true), Some(true)),
@@ -183,6 +190,8 @@ mod tests {
             (400, Nothing, error("RequestTimeout"), Some(true)),
             (400, Nothing, error("ExpiredToken"), Some(false)),
             (403, Object, error("AccessDenied"), Some(false)),
+            (404, Object, "<html></html>".to_owned(), Some(true)),
+            (404, Object, error("NoSuchKey"), Some(false)),
             (409, Nothing, String::new(), Some(true)),
             (503, Object, String::new(), Some(true)),
         ] {

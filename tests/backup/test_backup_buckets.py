@@ -1,0 +1,33 @@
+"""What stands between a backup and its files: gateways, policies and other programs. All is on loopback."""
+
+import pytest
+
+from backup.backups import backup, orders, produce, refusal
+from remote.conftest import _no_settings_of_this_machine, store  # noqa: F401
+from remote.fake_s3 import FakeS3, gateway
+from support.admin import create_topic
+
+pytestmark = pytest.mark.chronik_only
+
+PLACE = "s3://bucket/bk"
+
+
+@pytest.fixture
+def bucket(request) -> FakeS3:
+    return request.getfixturevalue("store")
+
+
+@pytest.fixture
+def source(started, bucket: FakeS3) -> str:
+    bootstrap = started().bootstrap
+    create_topic(bootstrap, "orders")
+    produce(bootstrap, "orders", orders(0, 100))
+    return bootstrap
+
+
+@pytest.mark.parametrize("status", [404, 200])
+def test_prune_reports_no_removal_that_a_gateway_has_answered(bucket: FakeS3, source: str, status: int):
+    for _ in range(2):
+        backup("create", PLACE, "--full", brokers=source)
+    bucket.fault = gateway(status, "DELETE")
+    assert "does not answer as a bucket does" in refusal(1, "prune", PLACE, "--keep", "0s", "--timeout", "1s")

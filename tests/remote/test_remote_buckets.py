@@ -1,0 +1,33 @@
+"""What stands between a node and its objects: gateways, policies, limits and other programs. All is on loopback."""
+
+import pytest
+
+from remote.fake_s3 import URL, FakeS3, gateway, sound
+from remote.flows import Flow
+from remote.remotes import STORAGE_ERROR, TIERED, answer_at, attempt, wait_trouble, wait_uploaded
+from support.admin import create_topic
+from support.harness import Broker
+
+pytestmark = pytest.mark.chronik_only
+
+
+def uploaded(broker: Broker) -> Flow:
+    create_topic(broker.bootstrap, "orders", 1, TIERED)
+    flow = Flow(broker.bootstrap, "orders")
+    flow.write(100_000)
+    wait_uploaded(broker.bootstrap, "orders")
+    return flow
+
+
+def test_the_404_of_a_gateway_is_no_missing_object(started, store: FakeS3):
+    broker = started(URL)
+    flow = uploaded(broker)
+    store.fault = gateway(404, "GET")
+    assert answer_at(broker, "orders", 0) == (STORAGE_ERROR, [])
+    flow.write(100_000)
+    wait_trouble(broker.bootstrap, "orders-0")
+    said = attempt("status", brokers=broker.bootstrap).stdout
+    assert "does not answer as a bucket does" in said and "trim" not in said, said
+    store.fault = sound
+    wait_uploaded(broker.bootstrap, "orders")
+    flow.check()

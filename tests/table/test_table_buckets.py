@@ -1,0 +1,24 @@
+"""What stands between a table and its files: gateways, policies, limits and other programs. All is on loopback."""
+
+from collections.abc import Callable
+
+import pytest
+
+from remote.fake_s3 import FakeS3, gateway, sound
+from table.lakes import ON_S3, Lake, numbered
+
+pytestmark = pytest.mark.chronik_only
+
+NewLake = Callable[..., Lake]
+
+
+def test_the_404_of_a_gateway_is_no_missing_file(store: FakeS3, new_lake: NewLake) -> None:
+    lake = new_lake(ON_S3)
+    lake.create("t")
+    lake.commit("t", numbered(0, 10))
+    lake.broker.stop()
+    store.fault = gateway(404, "GET")
+    lake.broker.start()
+    lake.wait_trouble("t", "waiting", "does not answer as a bucket does")
+    store.fault = sound
+    lake.assert_exact("t")
