@@ -4,7 +4,7 @@ import pytest
 
 from backup.backups import backup, orders, produce, refusal
 from remote.conftest import _no_settings_of_this_machine, store  # noqa: F401
-from remote.fake_s3 import FakeS3, gateway
+from remote.fake_s3 import FOREIGN, FakeS3, gateway
 from support.admin import create_topic
 
 pytestmark = pytest.mark.chronik_only
@@ -31,3 +31,12 @@ def test_prune_reports_no_removal_that_a_gateway_has_answered(bucket: FakeS3, so
         backup("create", PLACE, "--full", brokers=source)
     bucket.fault = gateway(status, "DELETE")
     assert "does not answer as a bucket does" in refusal(1, "prune", PLACE, "--keep", "0s", "--timeout", "1s")
+
+
+def test_names_of_other_programs_are_skipped(bucket: FakeS3, source: str):
+    foreign = {f"bk/{folder}/{name}": b"x" for folder in ("data", "snapshots") for name in FOREIGN}
+    bucket.objects |= foreign
+    for _ in range(2):
+        backup("create", PLACE, "--full", brokers=source)
+    assert backup("prune", PLACE, "--keep", "0s")["snapshots"] == 1
+    assert backup("verify", PLACE)["sound"] and foreign.keys() <= bucket.objects.keys()

@@ -12,6 +12,8 @@ from support.harness import HOST
 from support.web import QuietHandler
 
 URL = "s3://bucket/cluster"
+# Ends of names that S3 allows, and that are no paths. The last is a tab, as a listing has it.
+FOREIGN = ("/x", "../x", "&#x9;")
 
 
 class Request(NamedTuple):

@@ -2,9 +2,9 @@
 
 import pytest
 
-from remote.fake_s3 import URL, FakeS3, gateway, sound
+from remote.fake_s3 import FOREIGN, URL, FakeS3, gateway, sound
 from remote.flows import Flow
-from remote.remotes import STORAGE_ERROR, TIERED, answer_at, attempt, wait_trouble, wait_uploaded
+from remote.remotes import STORAGE_ERROR, TIERED, answer_at, attempt, remote, wait_trouble, wait_uploaded
 from support.admin import create_topic
 from support.harness import Broker
 
@@ -31,3 +31,9 @@ def test_the_404_of_a_gateway_is_no_missing_object(started, store: FakeS3):
     store.fault = sound
     wait_uploaded(broker.bootstrap, "orders")
     flow.check()
+
+
+def test_names_of_other_programs_are_skipped(started, store: FakeS3):
+    store.objects |= {f"cluster/{folder}{name}": b"x" for folder in ("", "catalog/") for name in FOREIGN}
+    uploaded(started(URL)).check()
+    assert remote("verify", URL)["faults"] == []

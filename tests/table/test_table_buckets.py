@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from remote.fake_s3 import FakeS3, gateway, sound
+from remote.fake_s3 import FOREIGN, FakeS3, gateway, sound
 from table.lakes import ON_S3, Lake, numbered
 
 pytestmark = pytest.mark.chronik_only
@@ -21,4 +21,12 @@ def test_the_404_of_a_gateway_is_no_missing_file(store: FakeS3, new_lake: NewLak
     lake.broker.start()
     lake.wait_trouble("t", "waiting", "does not answer as a bucket does")
     store.fault = sound
+    lake.assert_exact("t")
+
+
+def test_names_of_other_programs_are_skipped(store: FakeS3, new_lake: NewLake) -> None:
+    store.objects |= {f"lake/kafka/t/metadata/{name}": b"x" for name in FOREIGN}
+    lake = new_lake(ON_S3)
+    lake.create("t")
+    lake.commit("t", numbered(0, 10))
     lake.assert_exact("t")

@@ -8,12 +8,14 @@ mod failure;
 mod given;
 mod google;
 mod keys;
+mod listing;
 mod once;
 mod progress;
 mod s3;
 #[cfg(test)]
 mod tests;
 mod transport;
+mod xml;
 
 use std::collections::BTreeMap;
 use std::ops::Range;

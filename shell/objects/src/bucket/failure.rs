@@ -6,6 +6,8 @@ use chronik_client::plain;
 use chronik_tls::first_cause;
 use http::StatusCode;
 
+use super::xml::element;
+
 /// The codes for an object that is not there. The status alone may be that of a gateway, or of a bucket that is not there.
 const NO_OBJECT: [&str; 2] = ["NoSuchKey", "BlobNotFound"];
 /// The codes for keys that are wrong or have expired, beside the status 401.
@@ -151,22 +153,6 @@ impl From<object_store::Error> for Failure {
         let failure = cause.downcast_ref().cloned();
         failure.unwrap_or_else(|| Self::unlike_a_bucket(cause))
     }
-}
-
-/// The text of the first element with this name. Those that are read here have no attributes and no children.
-fn element(xml: &str, name: &str) -> Option<String> {
-    const ESCAPES: [(&str, &str); 7] = [
-        ("&lt;", "<"),
-        ("&gt;", ">"),
-        ("&quot;", "\""),
-        ("&#34;", "\""),
-        ("&apos;", "'"),
-        ("&#39;", "'"),
-        ("&amp;", "&"),
-    ];
-    let (text, _) = xml.split_once(&format!("<{name}>"))?.1.split_once('<')?;
-    let unescape = |text: String, (from, to): &(&str, &str)| text.replace(from, to);
-    Some(ESCAPES.iter().fold(text.to_owned(), unescape))
 }
 
 #[cfg(test)]

@@ -121,7 +121,6 @@ impl Bucket {
                 .list_paginated(Some(&prefix), options.clone());
             let page = page.await?;
             options.max_keys = Some(PAGE_NAMES);
-            // The library takes the slash off an object that stands for a folder.
             found.extend(page.result.objects.iter().filter_map(|object| {
                 let name = object.location.as_ref().strip_prefix(&self.prefix)?;
                 (name.starts_with(folder) && name > after).then(|| Listed {

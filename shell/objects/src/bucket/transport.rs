@@ -17,6 +17,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::time::timeout;
 
 use super::failure::{Content, Failure};
+use super::listing::without_foreign;
 use super::progress::Progress;
 use crate::store::{MAX_FILE_BYTES, User};
 
@@ -98,7 +99,7 @@ impl Transport {
         let is_part =
             |first| answer.status() == StatusCode::PARTIAL_CONTENT || (is_whole && first == 0);
         let part = asked.filter(|it| is_part(it.0)).map(|it| it.1);
-        let body = self.receive(&mut answer, part).await?;
+        let mut body = self.receive(&mut answer, part).await?;
         let mut headers = std::mem::take(answer.headers_mut());
         // Records may hold any text, but no file of a backup begins as XML does.
         let is_object = part.is_some()
@@ -110,6 +111,9 @@ impl Transport {
             _ => Content::Nothing,
         };
         Failure::of_answer(answer.status(), content, &body).map_or(Ok(()), Err)?;
+        if content == Content::Listing {
+            body = without_foreign(&String::from_utf8_lossy(&body)).into_bytes();
+        }
         let version = VERSION_HEADERS.iter().find_map(|it| headers.get(*it));
         if method != Method::PUT && version.is_some_and(|it| it != "null") {
             self.has_seen_versions.store(true, Relaxed);
