@@ -6,6 +6,8 @@ from backup.backups import backup, orders, produce, refusal
 from remote.conftest import _no_settings_of_this_machine, store  # noqa: F401
 from remote.fake_s3 import FOREIGN, FakeS3, gateway
 from support.admin import create_topic
+from support.commands import said_by
+from support.reading import read_partitions
 
 pytestmark = pytest.mark.chronik_only
 
@@ -40,3 +42,23 @@ def test_names_of_other_programs_are_skipped(bucket: FakeS3, source: str):
         backup("create", PLACE, "--full", brokers=source)
     assert backup("prune", PLACE, "--keep", "0s")["snapshots"] == 1
     assert backup("verify", PLACE)["sound"] and foreign.keys() <= bucket.objects.keys()
+
+
+@pytest.mark.parametrize("rule", ["archives", "expires"])
+def test_a_file_that_a_lifecycle_rule_takes_is_named_and_copied_anew(bucket: FakeS3, source: str, rule: str):
+    backup("create", PLACE, brokers=source)
+    (name,) = bucket.names("/data/orders")
+    (bucket.archived.add if rule == "archives" else bucket.objects.pop)(name)
+    said = said_by(source, "doctor", "--backup", PLACE, status=3)
+    assert "can not be restored" in said and name.removeprefix("bk/") in said, said
+    why = "is in an archive storage class" if rule == "archives" else "is missing"
+    assert why in refusal(1, "restore", PLACE, "--topic", "orders", "--as", "back", brokers=source)
+    assert "back" not in said_by(source, "topic", "list")
+    produce(source, "orders", orders(100, 100))
+    assert "is copied anew" in refusal(0, "create", PLACE, brokers=source)
+    assert "can not be restored" not in said_by(source, "doctor", "--backup", PLACE)
+    backup("restore", PLACE, "--topic", "orders", "--as", "back", brokers=source)
+    assert len(read_partitions(source, "back", 1)[0]) == 200
+    assert f"{name} {why}" in refusal(3, "verify", PLACE)
+    backup("prune", PLACE, "--keep", "0s")
+    assert backup("verify", PLACE)["sound"] and name not in bucket.objects

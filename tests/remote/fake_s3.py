@@ -80,6 +80,8 @@ class FakeS3(http.server.ThreadingHTTPServer):
         # Of each body; `None` for no limit.
         self.bytes_per_second: int | None = None
         self.ignores_conditions = False
+        # The names that a lifecycle rule has moved to DEEP_ARCHIVE.
+        self.archived: set[str] = set()
         # All that were made, without their bodies.
         self.requests: list[Request] = []
         self.lock, self.has_ended = threading.Lock(), threading.Event()
@@ -157,6 +159,8 @@ class Handler(QuietHandler):
         with self.server.lock:
             if request.operation == "LIST":
                 return self.listing(request.name)
+            if request.operation == "GET" and request.name in self.server.archived:
+                return error(403, "InvalidObjectState")
             if request.operation in ("GET", "HEAD"):
                 return self.part(objects[request.name]) if request.name in objects else error(404, "NoSuchKey")
             if request.operation == "DELETE":
@@ -181,8 +185,10 @@ class Handler(QuietHandler):
         after = self.query.get("continuation-token") or self.query.get("start-after", "")
         names = sorted(name for name in self.server.objects if name.startswith(prefix) and name > after)
         page = names[: int(self.query.get("max-keys", 1_000))]
-        entry = "<Contents><Key>{}</Key><Size>{}</Size><LastModified>2026-01-01T00:00:00Z</LastModified></Contents>"
-        text = "".join(entry.format(name, len(self.server.objects[name])) for name in page)
+        entry = "<Contents><Key>{}</Key><Size>{}</Size><LastModified>2026-01-01T00:00:00Z</LastModified>"
+        entry += "<StorageClass>{}</StorageClass></Contents>"
+        class_of = lambda name: "DEEP_ARCHIVE" if name in self.server.archived else "STANDARD"
+        text = "".join(entry.format(name, len(self.server.objects[name]), class_of(name)) for name in page)
         text += f"<IsTruncated>{str(page != names).lower()}</IsTruncated>"
         text += f"<NextContinuationToken>{page[-1]}</NextContinuationToken>" if page != names else ""
         return Answer(200, f"<ListBucketResult>{text}</ListBucketResult>".encode())

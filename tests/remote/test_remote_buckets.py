@@ -37,3 +37,11 @@ def test_names_of_other_programs_are_skipped(started, store: FakeS3):
     store.objects |= {f"cluster/{folder}{name}": b"x" for folder in ("", "catalog/") for name in FOREIGN}
     uploaded(started(URL)).check()
     assert remote("verify", URL)["faults"] == []
+
+
+def test_an_archived_object_is_named_as_such(started, store: FakeS3):
+    broker = started(URL)
+    uploaded(broker)
+    store.archived.update(store.names("/log/"))
+    assert answer_at(broker, "orders", 0) == (STORAGE_ERROR, [])
+    wait_trouble(broker.bootstrap, "is in an archive storage class")

@@ -6,7 +6,7 @@ use std::time::Duration;
 use chronik_cli::CommandError;
 use chronik_model::IntoBTree;
 use chronik_model::calendar;
-use chronik_objects::Store;
+use chronik_objects::{Archived, Store, Stored};
 
 use crate::args::Which;
 use crate::data_file::DataFile;
@@ -127,9 +127,18 @@ impl Backup {
         self.store.refuses_keys()
     }
 
-    /// Keys and sizes of all data files, those of unfinished runs included.
-    pub(crate) fn data_files(&self) -> Result<BTreeMap<String, u64>, CommandError> {
+    /// All data files by their keys, those of unfinished runs included.
+    pub(crate) fn data_files(&self) -> Result<BTreeMap<String, Stored>, CommandError> {
         self.list(DATA)
+    }
+
+    /// Keys and sizes of the data files that a restore could read now.
+    pub(crate) fn readable_files(&self) -> Result<BTreeMap<String, u64>, CommandError> {
+        let readable = self
+            .data_files()?
+            .into_iter()
+            .filter(|it| !it.1.is_archived);
+        Ok(readable.map(|(key, it)| (key, it.bytes)).into_btree())
     }
 
     /// The bytes of a data file, if they are what the snapshot says.
@@ -140,6 +149,12 @@ impl Backup {
             Ok(_) => Err(self.damaged(key, "is damaged: its checksum does not match")),
             Err(why) => Err(self.damaged(key, format!("is damaged: {why}"))),
         }
+    }
+
+    /// Fails if a file that is listed as archived was not restored in its bucket. It keeps its class either way.
+    pub(crate) fn check_restored(&self, key: &str) -> Result<(), CommandError> {
+        let first_byte = self.store.get_range(key, 0..1);
+        first_byte.map(drop).map_err(self.unread(key))
     }
 
     /// Stores a data file for good.
@@ -170,14 +185,21 @@ impl Backup {
     }
 
     fn get(&self, key: &str) -> Result<Vec<u8>, CommandError> {
-        let found = self.store.get(key).map_err(self.failure("read", key))?;
+        let found = self.store.get(key).map_err(self.unread(key))?;
         found.ok_or_else(|| self.damaged(key, "is missing"))
     }
 
-    fn list(&self, directory: &str) -> Result<BTreeMap<String, u64>, CommandError> {
+    fn list(&self, directory: &str) -> Result<BTreeMap<String, Stored>, CommandError> {
         self.store
             .list(directory)
             .map_err(self.failure("list", directory))
+    }
+
+    fn unread(&self, key: &str) -> impl FnOnce(std::io::Error) -> CommandError {
+        move |error| match error.downcast::<Archived>() {
+            Ok(archived) => self.damaged(key, archived.to_string()),
+            Err(error) => self.failure("read", key)(error),
+        }
     }
 
     fn failure(&self, verb: &str, key: &str) -> impl FnOnce(std::io::Error) -> CommandError {

@@ -60,7 +60,7 @@ pub(crate) fn run(
         args,
         backup,
         work: &work,
-        stored: backup.data_files()?,
+        stored: backup.readable_files()?,
         number,
         is_repeat: false,
         keeps_last_batch: cluster.can_restore()?,
@@ -81,7 +81,7 @@ pub(crate) fn run(
             ))?;
             break cut;
         }
-        (copier.stored, copier.is_repeat) = (backup.data_files()?, true);
+        (copier.stored, copier.is_repeat) = (backup.readable_files()?, true);
     };
     snapshot.transactional_ids = write_ids(ids, previous.as_ref(), &copier)?;
     (snapshot.time_ms, snapshot.topics, snapshot.unselected) =

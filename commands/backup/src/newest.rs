@@ -10,7 +10,7 @@ use chronik_model::IntoBTree;
 use crate::backup::Backup;
 use crate::snapshot::Snapshot;
 
-/// The newest snapshot in a place, if it has any. No data file is read.
+/// The newest snapshot in a place, if it has any. Its data files are listed, and none is read.
 ///
 /// # Errors
 /// The place or the snapshot can not be read.
@@ -22,7 +22,13 @@ pub fn newest(place: &str, timeout: Duration) -> Result<Option<NewestSnapshot>, 
     let snapshot = backup.snapshot(number)?;
     // It may be pruned, and `verify` tells of damage.
     let before = backup.snapshot(number.saturating_sub(1)).ok();
+    let readable = backup.readable_files()?;
+    let unreadable = snapshot
+        .files()
+        .filter(|(key, file)| readable.get(key) != Some(&file.bytes));
+    let unreadable_files = unreadable.map(|it| it.0).collect();
     Ok(Some(NewestSnapshot {
+        unreadable_files,
         number,
         time_ms: snapshot.time_ms,
         missing: snapshot.missing(),

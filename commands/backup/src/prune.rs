@@ -103,7 +103,10 @@ fn plan(args: &PruneArgs, backup: &Backup) -> Result<Plan, CommandError> {
     Ok(Plan {
         kept: numbers.len() - old.len(),
         snapshots: old,
-        files: unneeded.into_iter().collect(),
+        files: unneeded
+            .into_iter()
+            .map(|(key, it)| (key, it.bytes))
+            .collect(),
         spared,
         lost,
     })

@@ -16,6 +16,8 @@ pub struct NewestSnapshot {
     pub cluster_id: String,
     /// What it could not read, one line each.
     pub missing: Vec<String>,
+    /// The keys of its data files that are missing, have another size, or are archived.
+    pub unreadable_files: Vec<String>,
     /// Offsets that came after the snapshot before, and were deleted before this one.
     pub missed_offsets: u64,
 }
@@ -85,6 +87,14 @@ impl BackupCheck<'_> {
             ),
             false => Finding::ok(CHECK, age),
         }];
+        findings.extend(snapshot.unreadable_files.first().map(|first| {
+            let count = snapshot.unreadable_files.len();
+            Finding::problem(
+                CHECK,
+                format!("snapshot {number} of {place} can not be restored: it has files that are missing, cut or archived, {count} in all, such as {first}"),
+                format!("Exempt the backup from lifecycle rules, and run `chronik backup create {place}`, which copies those partitions anew."),
+            )
+        }));
         findings.extend(snapshot.missing.first().map(|first| {
             Finding::warning(
                 CHECK,

@@ -37,9 +37,10 @@ use tokio::runtime::{Builder, Handle};
 
 use crate::pool::give_way;
 use crate::store::User;
-use crate::{Settings, Store};
+use crate::{Archived, Settings, Store, Stored};
 use failure::{Failure, Names};
 use given::{Given, is_word};
+use listing::ArchivedNames;
 use transport::Transport;
 
 /// A body leaves in pieces of this size, and each shows that the server still reads.
@@ -167,6 +168,9 @@ impl Bucket {
             if is_expected(&failure) {
                 return Ok(None);
             }
+            if failure.is_archived() {
+                return Err(io::Error::other(Archived));
+            }
             let retry = retry.get_or_insert_with(|| Retry::within(self.patience));
             if !failure.may_pass || !retry.again() {
                 let is_about_keys = failure.is_about_keys(self.cloud.has_session_token);
@@ -254,7 +258,7 @@ impl Store for Bucket {
         )
     }
 
-    fn list(&self, directory: &str) -> io::Result<BTreeMap<String, u64>> {
+    fn list(&self, directory: &str) -> io::Result<BTreeMap<String, Stored>> {
         let prefix = format!("{}{directory}/", self.prefix);
         let (mut found, mut options) = (BTreeMap::new(), PaginatedListOptions::default());
         loop {
@@ -264,9 +268,14 @@ impl Store for Bucket {
                     .await
             };
             let page = self.send(|_| false, list)?.expect("no refusal is expected");
+            let archived = page.result.extensions.get::<ArchivedNames>();
             found.extend(page.result.objects.iter().filter_map(|object| {
-                let key = object.location.as_ref().strip_prefix(&self.prefix)?;
-                Some((key.to_owned(), object.size))
+                let name: &str = object.location.as_ref();
+                let stored = Stored {
+                    bytes: object.size,
+                    is_archived: archived.is_some_and(|it| it.0.contains(name)),
+                };
+                Some((name.strip_prefix(&self.prefix)?.to_owned(), stored))
             }));
             match page.page_token.filter(|token| !token.is_empty()) {
                 None => return Ok(found),

@@ -14,7 +14,7 @@ use chronik_tier::{ObjectData, ObjectError, ObjectOp};
 use tempfile::NamedTempFile;
 
 use crate::store::User;
-use crate::{MAX_FILE_BYTES, Store};
+use crate::{MAX_FILE_BYTES, Store, Stored};
 
 /// A store in a local directory.
 #[derive(Debug)]
@@ -71,7 +71,7 @@ impl Store for Directory {
         create(written_beside(&path, bytes, self.mode)?, &path)
     }
 
-    fn list(&self, directory: &str) -> io::Result<BTreeMap<String, u64>> {
+    fn list(&self, directory: &str) -> io::Result<BTreeMap<String, Stored>> {
         let mut found = BTreeMap::new();
         let mut unread = vec![directory.to_owned()];
         while let Some(directory) = unread.pop() {
@@ -84,7 +84,10 @@ impl Store for Directory {
                 // Another run may rename or remove it meanwhile.
                 match present(entry.metadata())? {
                     Some(about) if about.is_dir() => unread.push(key),
-                    Some(about) => drop(found.insert(key, about.len())),
+                    Some(about) => {
+                        let (bytes, is_archived) = (about.len(), false);
+                        found.insert(key, Stored { bytes, is_archived });
+                    }
                     None => {}
                 }
             }

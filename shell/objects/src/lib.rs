@@ -19,4 +19,4 @@ mod tests;
 pub use pool::{Objects, give_way};
 pub use settings::Settings;
 pub use spooled::Spooled;
-pub use store::{MAX_FILE_BYTES, Store, of_backup, of_table, of_tier};
+pub use store::{Archived, MAX_FILE_BYTES, Store, Stored, of_backup, of_table, of_tier};

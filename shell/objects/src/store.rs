@@ -33,7 +33,7 @@ pub trait Store: fmt::Debug + Send + Sync {
         self.once(op, time)
     }
 
-    /// `None` if there is no such file.
+    /// `None` if there is no such file. The error may hold [`Archived`].
     fn get(&self, key: &str) -> io::Result<Option<Vec<u8>>>;
 
     /// Replaces a file that is there.
@@ -62,8 +62,8 @@ pub trait Store: fmt::Debug + Send + Sync {
     /// `false` if a file is there: it stays as it is.
     fn put_new(&self, key: &str, bytes: &[u8]) -> io::Result<bool>;
 
-    /// Keys and sizes in bytes of all files below a directory, which need not exist.
-    fn list(&self, directory: &str) -> io::Result<BTreeMap<String, u64>>;
+    /// All files below a directory, which need not exist, by their keys.
+    fn list(&self, directory: &str) -> io::Result<BTreeMap<String, Stored>>;
 
     /// A file that is not there is no error.
     fn remove(&self, key: &str) -> io::Result<()>;
@@ -78,6 +78,22 @@ pub trait Store: fmt::Debug + Send + Sync {
         false
     }
 }
+
+/// What a listing says of a file.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Stored {
+    /// Its size.
+    pub bytes: u64,
+    /// Its storage class lets nobody read it before it is restored.
+    pub is_archived: bool,
+}
+
+/// Why a file that is there can not be read. It follows the file's name.
+#[derive(Debug, Clone, Copy, thiserror::Error)]
+#[error(
+    "is in an archive storage class: restore it in the bucket, and exempt it from lifecycle rules"
+)]
+pub struct Archived;
 
 /// Whom a store serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -203,7 +203,7 @@ impl Copy<'_> {
         let size_of = |it: &DataFile| self.copier.stored.get(&it.key(&self.directory));
         if let Some(file) = files.iter().find(|it| size_of(it) != Some(&it.bytes)) {
             return Ok(Some(format!(
-                "is copied anew: {} is missing or cut",
+                "is copied anew: {} is missing, cut or archived",
                 file.key(&self.directory)
             )));
         }

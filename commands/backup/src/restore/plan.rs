@@ -69,12 +69,15 @@ impl<'a> Plan<'a> {
             plan.add_topic(source, cluster, brokers)?;
         }
         let stored = backup.data_files()?;
-        let mut files = plan.topics.iter().flat_map(|it| it.source.files());
-        if let Some((key, _)) = files.find(|(key, _)| !stored.contains_key(key)) {
-            let why = "is missing. Nothing was restored: choose another --snapshot, or --exclude that topic";
-            return Err(backup.damaged(&key, why));
+        for (key, _) in plan.topics.iter().flat_map(|it| it.source.files()) {
+            let Some(file) = stored.get(&key) else {
+                let why = "is missing. Nothing was restored: choose another --snapshot, or --exclude that topic";
+                return Err(backup.damaged(&key, why));
+            };
+            if file.is_archived {
+                backup.check_restored(&key)?;
+            }
         }
-        drop(files);
         plan.add_groups(cluster)?;
         Ok(plan)
     }

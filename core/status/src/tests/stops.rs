@@ -89,6 +89,7 @@ const BACKUP: &[Row<Newest>] = &[
     (|it| snapshot(it).time_ms = -3 * HOUR_MS, Problem, "backup", "is 3h old", "job has stopped"),
     (|it| snapshot(it).cluster_id = "other".into(), Problem, "backup", "of cluster other", "place of its own"),
     (|it| snapshot(it).missing.push("t [0] is missing".into()), Warning, "backup", "incomplete: t [0]", "backup create b"),
+    (|it| snapshot(it).unreadable_files.push("data/f".into()), Problem, "backup", "such as data/f", "lifecycle rules"),
     (|it| snapshot(it).missed_offsets = 9, Warning, "backup", "9 offsets were deleted", "more often"),
 ];
 

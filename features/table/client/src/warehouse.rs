@@ -10,7 +10,7 @@ use bytes::Bytes;
 use chronik_client::system;
 use chronik_model::IntoBTree;
 use chronik_model::config::{process_key, validate};
-use chronik_objects::{Spooled, Store};
+use chronik_objects::{Archived, Spooled, Store};
 use chronik_table::{
     Catalog, FolderCatalog, Storage, TableError, TableResult, table_name, without_scheme,
 };
@@ -218,7 +218,12 @@ impl Warehouse {
         act: impl FnOnce(&dyn Store, &str) -> io::Result<T>,
     ) -> TableResult<T> {
         let (url, store, key) = self.place_of(location)?;
-        act(&*store, key).map_err(|why| TableError::Storage(format!("cannot {verb} {url}: {why}")))
+        act(&*store, key).map_err(|why| {
+            TableError::Storage(match why.downcast::<Archived>() {
+                Ok(archived) => format!("{location} {archived}"),
+                Err(why) => format!("cannot {verb} {url}: {why}"),
+            })
+        })
     }
 
     /// The URL that messages name, the store, and the key there.

@@ -110,6 +110,11 @@ impl Failure {
         self.status == Some(StatusCode::NOT_FOUND) && NO_OBJECT.contains(&self.code.as_str())
     }
 
+    /// Whether the object has to be restored before it can be read.
+    pub(super) fn is_archived(&self) -> bool {
+        matches!(self.code.as_str(), "InvalidObjectState" | "BlobArchived")
+    }
+
     /// Whether a write that must not replace an object has found one.
     pub(super) fn is_taken(&self) -> bool {
         self.status == Some(StatusCode::PRECONDITION_FAILED) || self.code == "BlobAlreadyExists"

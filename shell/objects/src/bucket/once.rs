@@ -13,6 +13,7 @@ use object_store::{Attribute, ObjectStoreExt, PutMode, PutOptions};
 use super::failure::Failure;
 use super::progress::Progress;
 use super::{Bucket, PIECE_BYTES};
+use crate::Archived;
 
 /// The most names that S3 and Google give in one answer.
 const PAGE_NAMES: usize = 1000;
@@ -67,6 +68,9 @@ impl Bucket {
             (ObjectOp::Delete { .. }, _) if failure.is_absent() => Ok(ObjectData::Done),
             (ObjectOp::Get { .. }, Some(StatusCode::RANGE_NOT_SATISFIABLE)) => {
                 Ok(ObjectData::Bytes(Bytes::new()))
+            }
+            _ if failure.is_archived() => {
+                Err(ObjectError::Denied(format!("the object {Archived}")))
             }
             (ObjectOp::PutNew { .. }, _) if failure.is_taken() => Err(ObjectError::Exists),
             (_, status)

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use chronik_tls::{Http, first_cause, system_roots};
 use http::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, RANGE};
-use http::{Method, StatusCode, Uri};
+use http::{Extensions, Method, StatusCode, Uri};
 use http_body_util::BodyExt;
 use object_store::ClientOptions;
 use object_store::client::{
@@ -17,7 +17,7 @@ use rustls::pki_types::CertificateDer;
 use tokio::time::timeout;
 
 use super::failure::{Content, Failure};
-use super::listing::without_foreign;
+use super::listing;
 use super::progress::Progress;
 use crate::store::{MAX_FILE_BYTES, User};
 
@@ -111,8 +111,11 @@ impl Transport {
             _ => Content::Nothing,
         };
         Failure::of_answer(answer.status(), content, &body).map_or(Ok(()), Err)?;
+        let mut extensions = Extensions::new();
         if content == Content::Listing {
-            body = without_foreign(&String::from_utf8_lossy(&body)).into_bytes();
+            let (page, archived) = listing::read(&String::from_utf8_lossy(&body));
+            body = page.into_bytes();
+            extensions.insert(archived);
         }
         let version = VERSION_HEADERS.iter().find_map(|it| headers.get(*it));
         if method != Method::PUT && version.is_some_and(|it| it != "null") {
@@ -126,6 +129,7 @@ impl Transport {
         }
         let mut whole = HttpResponse::new(body.into());
         *whole.headers_mut() = headers;
+        *whole.extensions_mut() = extensions;
         if part.is_some() {
             *whole.status_mut() = StatusCode::PARTIAL_CONTENT;
         }
