@@ -62,3 +62,8 @@ def test_a_file_that_a_lifecycle_rule_takes_is_named_and_copied_anew(bucket: Fak
     assert f"{name} {why}" in refusal(3, "verify", PLACE)
     backup("prune", PLACE, "--keep", "0s")
     assert backup("verify", PLACE)["sound"] and name not in bucket.objects
+
+
+def test_a_directory_bucket_is_refused_also_with_an_endpoint(bucket: FakeS3):
+    assert "is a directory bucket" in refusal(2, "list", "s3://records--use1-az4--x-s3/bk")
+    assert bucket.requests == []

@@ -20,7 +20,6 @@ use super::given::{Given, Value, is_address};
 use super::keys::{Asker, checked};
 use super::transport::Transport;
 use super::{Cloud, no_retries};
-use crate::store::User;
 
 const NEEDS: &str = "S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL for a server that is not AWS's";
 const TOKEN_FILE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
@@ -85,10 +84,9 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
     });
     let variables = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
     let endpoint = given.either("s3.endpoint.url", &variables)?;
-    // A backup needs no order, but the endpoint of the bucket's zone.
-    if bucket.ends_with("--x-s3") && (given.user == User::Tier || endpoint.is_none()) {
+    if bucket.ends_with("--x-s3") {
         return Err(format!(
-            "{bucket} is a directory bucket, which does not list its objects in order: use a general purpose bucket"
+            "{bucket} is a directory bucket, which takes other signatures and does not list its objects in order: use a general purpose bucket"
         ));
     }
     let (name_of_keys, keys) = keys(given)?;
