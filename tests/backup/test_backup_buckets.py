@@ -4,7 +4,7 @@ import pytest
 
 from backup.backups import backup, orders, produce, refusal
 from remote.conftest import _no_settings_of_this_machine, store  # noqa: F401
-from remote.fake_s3 import FOREIGN, FakeS3, gateway
+from remote.fake_s3 import FOREIGN, FakeS3, demanding, gateway
 from support.admin import create_topic
 from support.commands import said_by
 from support.reading import read_partitions
@@ -67,3 +67,10 @@ def test_a_file_that_a_lifecycle_rule_takes_is_named_and_copied_anew(bucket: Fak
 def test_a_directory_bucket_is_refused_also_with_an_endpoint(bucket: FakeS3):
     assert "is a directory bucket" in refusal(2, "list", "s3://records--use1-az4--x-s3/bk")
     assert bucket.requests == []
+
+
+def test_uploads_ask_for_the_encryption_of_the_environment(bucket: FakeS3, source: str, monkeypatch):
+    monkeypatch.setenv("AWS_SERVER_SIDE_ENCRYPTION", "AES256")
+    bucket.fault = demanding("AES256")
+    backup("create", PLACE, brokers=source)
+    assert backup("verify", PLACE)["sound"]

@@ -63,6 +63,17 @@ def gateway(status: int, *operations: str) -> Fault:
     return lambda request, serve: page if request.operation in operations else serve(request)
 
 
+def demanding(encryption: str, key: str | None = None) -> Fault:
+    """A policy that denies each upload which does not ask for just this encryption."""
+
+    def check(request: Request, serve: Serve) -> Answer:
+        asked = [request.headers[f"x-amz-server-side-encryption{it}"] for it in ("", "-aws-kms-key-id")]
+        is_right = asked == ([encryption, key] if request.operation == "PUT" else [None, None])
+        return serve(request) if is_right else error(403, "AccessDenied")
+
+    return check
+
+
 def flipped(content: bytes, bit: int = 0) -> bytes:
     """With one other bit in the last byte."""
     return content[:-1] + bytes(byte ^ (1 << bit) for byte in content[-1:])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from remote.fake_s3 import FOREIGN, URL, FakeS3, gateway, sound
+from remote.fake_s3 import FOREIGN, URL, FakeS3, demanding, gateway, sound
 from remote.flows import Flow
 from remote.remotes import STORAGE_ERROR, TIERED, answer_at, attempt, remote, wait_trouble, wait_uploaded
 from support.admin import create_topic
@@ -45,3 +45,11 @@ def test_an_archived_object_is_named_as_such(started, store: FakeS3):
     store.archived.update(store.names("/log/"))
     assert answer_at(broker, "orders", 0) == (STORAGE_ERROR, [])
     wait_trouble(broker.bootstrap, "is in an archive storage class")
+
+
+def test_uploads_ask_for_the_encryption_of_the_settings(started, store: FakeS3):
+    store.fault = demanding("aws:kms:dsse", "alias/k")
+    settings = {"rsm.config.storage.s3.sse.type": "dsse-kms", "rsm.config.storage.s3.sse.key": "alias/k"}
+    broker = started(URL, settings)
+    assert "s3.sse" not in broker.stderr()
+    uploaded(broker).check()

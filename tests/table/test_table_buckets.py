@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from remote.fake_s3 import FOREIGN, FakeS3, gateway, sound
+from remote.fake_s3 import FOREIGN, FakeS3, demanding, gateway, sound
 from table.lakes import ON_S3, Lake, numbered
 
 pytestmark = pytest.mark.chronik_only
@@ -27,6 +27,14 @@ def test_the_404_of_a_gateway_is_no_missing_file(store: FakeS3, new_lake: NewLak
 def test_names_of_other_programs_are_skipped(store: FakeS3, new_lake: NewLake) -> None:
     store.objects |= {f"lake/kafka/t/metadata/{name}": b"x" for name in FOREIGN}
     lake = new_lake(ON_S3)
+    lake.create("t")
+    lake.commit("t", numbered(0, 10))
+    lake.assert_exact("t")
+
+
+def test_uploads_ask_for_the_encryption_of_the_settings(store: FakeS3, new_lake: NewLake) -> None:
+    store.fault = demanding("aws:kms", "alias/k")
+    lake = new_lake(ON_S3 | {"chronik.table.storage.s3.sse.key": "alias/k"})
     lake.create("t")
     lake.commit("t", numbered(0, 10))
     lake.assert_exact("t")

@@ -77,6 +77,10 @@ config_keys! { PROCESS:
         "Server of the tables' bucket. If it is unset, AWS_ENDPOINT_URL applies.";
     "chronik.table.storage.s3.region" String [] ANY, ReadOnly Honoured
         "Region of the tables' bucket. If it is unset, AWS_REGION applies.";
+    "chronik.table.storage.s3.sse.key" String [] ANY, ReadOnly Honoured
+        "The KMS key with which S3 encrypts the files of tables. If it is unset, AWS_SSE_KMS_KEY_ID applies.";
+    "chronik.table.storage.s3.sse.type" String [] ANY, ReadOnly Honoured
+        "Server-side encryption that each upload of a table asks for: s3, kms or dsse-kms. If it is unset, AWS_SERVER_SIDE_ENCRYPTION applies.";
     "chronik.table.url" String [] ANY, ReadOnly Honoured
         "Where tables are stored: s3://BUCKET/PREFIX, gs://, or a directory that all nodes share. With catalog://, the outside catalog chooses the bucket of each table, and may hand out its credentials. It must be the same on all nodes.";
     "cluster.id" String [] ANY, ReadOnly Honoured

@@ -15,11 +15,13 @@ const CREDENTIALS: [(&str, &str); 4] = [
     ("gcs.oauth2.token", "gcs.oauth2.token"),
 ];
 /// The same. A node may reach the bucket by another address than the catalog knows, so here its own settings win.
-const ADDRESS: [(&str, &str); 5] = [
+const BUCKET: [(&str, &str); 7] = [
     ("s3.endpoint", "s3.endpoint.url"),
     ("s3.region", "s3.region"),
     ("client.region", "s3.region"),
     ("s3.path-style-access", "s3.path.style.access.enabled"),
+    ("s3.sse.type", "s3.sse.type"),
+    ("s3.sse.key", "s3.sse.key"),
     ("gcs.service.host", "gcs.endpoint.url"),
 ];
 
@@ -125,7 +127,7 @@ impl Locations {
                 "the catalog's ".clone_into(&mut settings.prefix);
             }
         }
-        for (name, key) in ADDRESS {
+        for (name, key) in BUCKET {
             if let Some(value) = given(name).filter(|_| !settings.storage.contains_key(key)) {
                 settings.storage.insert(key.to_owned(), value.to_owned());
             }

@@ -117,6 +117,9 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
         .with_retry(no_retries())
         // Not every server has the request that deletes many.
         .with_disable_bulk_delete(true);
+    for (key, value) in encryption(given)? {
+        library = library.with_config(key.parse().expect("the library has this key"), value);
+    }
     if sends_checksum(given)? {
         library = library.with_checksum_algorithm(Checksum::SHA256);
     }
@@ -223,6 +226,28 @@ fn sends_checksum(given: &Given<'_>) -> Result<bool, String> {
     }
     let when = given.variable(&["AWS_REQUEST_CHECKSUM_CALCULATION"])?;
     Ok(when.is_none_or(|it| !it.text.eq_ignore_ascii_case("when_required")))
+}
+
+/// The library's keys for server-side encryption. The types have Iceberg's names, or those of the header.
+fn encryption(given: &Given<'_>) -> Result<Vec<(&'static str, String)>, String> {
+    let key = given.either("s3.sse.key", &["AWS_SSE_KMS_KEY_ID"])?;
+    // A catalog that asks for none does not switch off what the environment asks for.
+    let kind = given.setting("s3.sse.type")?.filter(|it| it.text != "none");
+    let kind = kind.or(given.variable(&["AWS_SERVER_SIDE_ENCRYPTION"])?);
+    let header = match kind.as_ref().map(|it| (it.text.as_str(), &it.name)) {
+        None if key.is_none() => return Ok(Vec::new()),
+        Some(("s3" | "AES256", _)) if key.is_none() => "AES256",
+        None | Some(("kms" | "aws:kms", _)) => "aws:kms",
+        Some(("dsse-kms" | "aws:kms:dsse", _)) => "aws:kms:dsse",
+        Some((_, name)) => {
+            return Err(format!(
+                "{name} must be kms or dsse-kms, or s3 without a key"
+            ));
+        }
+    };
+    let mut keys = vec![("aws_server_side_encryption", header.to_owned())];
+    keys.extend(key.map(|it| ("aws_sse_kms_key_id", it.text)));
+    Ok(keys)
 }
 
 fn storage_class(given: &Given<'_>) -> Result<Option<String>, String> {

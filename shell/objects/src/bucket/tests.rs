@@ -54,6 +54,8 @@ fn the_settings_of_s3_are_followed_or_refused_by_name() {
         ("s3.path.style.access.enabled=False", "b.localhost:1 by"),
         ("AWS_S3_FORCE_PATH_STYLE=false", "b.localhost:1 by"),
         ("s3.path.style.access.enabled=no", "must be true or false"),
+        ("s3.sse.type=custom", "s3.sse.type must be kms"),
+        ("s3.sse.type=s3 s3.sse.key=k", "or s3 without a key"),
         ("s3.storage.class=GLACIER", "s3.storage.class is GLACIER"),
         (
             "aws.credentials.file=/no/file",

@@ -28,6 +28,8 @@ const OF_CLOUDS: [(&str, &[&str]); 3] = [
             "s3.endpoint.url",
             "s3.path.style.access.enabled",
             "s3.region",
+            "s3.sse.key",
+            "s3.sse.type",
             "s3.storage.class",
         ],
     ),
