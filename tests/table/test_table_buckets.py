@@ -38,3 +38,16 @@ def test_uploads_ask_for_the_encryption_of_the_settings(store: FakeS3, new_lake:
     lake.create("t")
     lake.commit("t", numbered(0, 10))
     lake.assert_exact("t")
+
+
+@pytest.mark.parametrize("place", ["settings", "file"])
+def test_temporary_keys_stand_in_the_settings_or_a_file(store: FakeS3, new_lake: NewLake, tmp_path, place: str) -> None:
+    keys = {"aws.access.key.id": "own", "aws.secret.access.key": "secret", "aws.session.token": "token"}
+    if place == "file":
+        (tmp_path / "keys").write_text("".join(f"{key}={value}\n" for key, value in keys.items()))
+        keys = {"aws.credentials.file": str(tmp_path / "keys")}
+    lake = new_lake(ON_S3 | {f"chronik.table.storage.{key}": value for key, value in keys.items()})
+    lake.create("t")
+    lake.commit("t", numbered(0, 10))
+    writes = [it for it in store.requests if it.operation == "PUT"]
+    assert {(it.user, it.headers["x-amz-security-token"]) for it in writes} == {("own", "token")}

@@ -434,12 +434,13 @@ fn settings_of_cluster(client: &mut Client) -> ClientResult<BTreeMap<String, Str
         &calls::describe_configs(&[ConfigResource::Broker(node)], &[]),
     )?;
     let settings = answer.into_values().flatten().flat_map(|it| it.inherited);
-    // A relative path means another directory here.
-    let is_relative = |it: &(String, String)| {
-        it.0 == Warehouse::URL && !it.1.starts_with('/') && !it.1.contains("://")
+    // A relative path means another directory here, and the file of the node's keys is not the command's.
+    let is_of_node = |it: &(String, String)| {
+        let is_relative = it.0 == Warehouse::URL && !it.1.starts_with('/') && !it.1.contains("://");
+        is_relative || it.0 == "chronik.table.storage.aws.credentials.file"
     };
     Ok(settings
-        .filter(|it| it.0.starts_with("chronik.table.") && !is_relative(it))
+        .filter(|it| it.0.starts_with("chronik.table.") && !is_of_node(it))
         .into_btree())
 }
 

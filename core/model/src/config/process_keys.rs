@@ -71,8 +71,12 @@ config_keys! { PROCESS:
         "The Iceberg namespace of the tables, and their folder below chronik.table.url.";
     "chronik.table.storage.aws.access.key.id" Password [] ANY, ReadOnly Honoured
         "Access key for the tables' bucket. If it is unset, AWS_ACCESS_KEY_ID applies.";
+    "chronik.table.storage.aws.credentials.file" String [] ANY, ReadOnly Honoured
+        "A properties file with aws.access.key.id, aws.secret.access.key and aws.session.token for the tables' bucket. It is read for each request.";
     "chronik.table.storage.aws.secret.access.key" Password [] ANY, ReadOnly Honoured
-        "The secret of that access key.";
+        "The secret of chronik.table.storage.aws.access.key.id.";
+    "chronik.table.storage.aws.session.token" Password [] ANY, ReadOnly Honoured
+        "The session token of chronik.table.storage.aws.access.key.id, if that key is temporary.";
     "chronik.table.storage.s3.endpoint.url" String [] ANY, ReadOnly Honoured
         "Server of the tables' bucket. If it is unset, AWS_ENDPOINT_URL applies.";
     "chronik.table.storage.s3.region" String [] ANY, ReadOnly Honoured

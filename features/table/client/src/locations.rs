@@ -121,6 +121,10 @@ impl Locations {
             let of_prefix = best.and_then(|it| it["config"][name].as_str());
             of_prefix.or_else(|| config[name].as_str())
         };
+        if given("s3.access-key-id").is_some() {
+            // The node's own token belongs to its own key.
+            settings.storage.remove("aws.session.token");
+        }
         for (name, key) in CREDENTIALS {
             if let Some(value) = given(name) {
                 settings.storage.insert(key.to_owned(), value.to_owned());

@@ -20,6 +20,16 @@ use crate::memory::Memory;
 use crate::rest::RestCatalog;
 
 const STORAGE_PREFIX: &str = "chronik.table.storage.";
+const STORAGE_KEYS: [&str; 8] = [
+    "chronik.table.storage.aws.access.key.id",
+    "chronik.table.storage.aws.credentials.file",
+    "chronik.table.storage.aws.secret.access.key",
+    "chronik.table.storage.aws.session.token",
+    "chronik.table.storage.s3.endpoint.url",
+    "chronik.table.storage.s3.region",
+    "chronik.table.storage.s3.sse.key",
+    "chronik.table.storage.s3.sse.type",
+];
 /// As `chronik.table.url`, it leaves the location of each table to the outside catalog.
 const CHOSEN_BY_CATALOG: &str = "catalog://";
 /// Ends the name of a table's bucket in Amazon S3 Tables, which lets nobody list or delete, and cleans up by itself.
@@ -80,13 +90,13 @@ impl Warehouse {
         let mut of_store = chronik_objects::Settings::at(url);
         of_store.may_ask_platform |= settings.get("chronik.remote.credentials") == Some("platform");
         of_store.prefix = STORAGE_PREFIX.to_owned();
-        let value = |key: &String| {
+        let value = |key: &str| {
             Some((
                 key.strip_prefix(STORAGE_PREFIX)?.to_owned(),
                 settings.get(key)?.to_owned(),
             ))
         };
-        of_store.storage = settings.0.keys().filter_map(value).into_btree();
+        of_store.storage = STORAGE_KEYS.into_iter().filter_map(value).into_btree();
         let outside = RestCatalog::open(settings, &of_store)?;
         let in_url = |why| format!("{}: {why}", Self::URL);
         let (url, store) = match url {

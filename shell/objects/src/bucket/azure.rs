@@ -120,6 +120,12 @@ fn of_application(
         builder = builder.with_client_id(client.text);
     }
     let Some((tenant, (key, login))) = tenant.zip(login) else {
+        // The managed identity would be another one than that which is named in part.
+        if let Some(part) =
+            given.variable(&["AZURE_CLIENT_SECRET", "AZURE_FEDERATED_TOKEN_FILE"])?
+        {
+            return Err(part.lacks("AZURE_CLIENT_ID and AZURE_TENANT_ID"));
+        }
         // The library reads this itself.
         one("IDENTITY_HEADER")?;
         if let Some(endpoint) = one("IDENTITY_ENDPOINT")? {

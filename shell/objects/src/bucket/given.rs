@@ -93,6 +93,14 @@ impl Value {
         flag.ok_or_else(|| format!("{} must be true or false", self.name))
     }
 
+    /// The refusal of credentials of which this is only a part.
+    pub(super) fn lacks(&self, rest: &str) -> String {
+        format!(
+            "{} needs {rest}: complete the credentials, or remove it",
+            self.name
+        )
+    }
+
     fn checked(self) -> Result<Self, String> {
         if self.text.contains(char::is_control) {
             let name = self.name;

@@ -7,7 +7,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use chronik_client::plain;
 use chronik_tls::{Http, first_cause, system_roots};
-use object_store::client::{HttpClient, HttpConnector};
+use http::HeaderValue;
+use http::header::AUTHORIZATION;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService,
+};
 use object_store::{ClientOptions, CredentialProvider};
 
 use super::failure::Failure;
@@ -18,8 +22,12 @@ const REQUEST_TIME: Duration = Duration::from_secs(10);
 type Provider<T> = Arc<dyn CredentialProvider<Credential = T>>;
 
 /// The HTTP client that asks for keys.
-#[derive(Debug)]
-pub(super) struct Asker(reqwest::Client);
+#[derive(Debug, Clone)]
+pub(super) struct Asker {
+    client: reqwest::Client,
+    /// Takes the place of an empty `Authorization`. Without it that header is left out.
+    token: Option<HeaderValue>,
+}
 
 #[derive(Debug)]
 struct Checked<T> {
@@ -36,13 +44,40 @@ impl Asker {
             Some(_) => http.client(REQUEST_TIME),
             None => http.client(REQUEST_TIME).no_proxy(),
         };
-        (client.build().map(Self)).map_err(|error| http.explain(&error))
+        Ok(Self {
+            client: client.build().map_err(|error| http.explain(&error))?,
+            token: None,
+        })
+    }
+
+    pub(super) fn with_token(self, token: Option<&str>) -> Self {
+        let token = token.map(|it| {
+            let mut value = HeaderValue::from_str(it).expect("it has no control character");
+            value.set_sensitive(true);
+            value
+        });
+        Self { token, ..self }
+    }
+}
+
+#[async_trait]
+impl HttpService for Asker {
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let headers = request.headers_mut();
+        if headers
+            .get(AUTHORIZATION)
+            .is_some_and(HeaderValue::is_empty)
+        {
+            headers.remove(AUTHORIZATION);
+            headers.extend(self.token.clone().map(|it| (AUTHORIZATION, it)));
+        }
+        HttpService::call(&self.client, request).await
     }
 }
 
 impl HttpConnector for Asker {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.0.clone()))
+        Ok(HttpClient::new(self.clone()))
     }
 }
 

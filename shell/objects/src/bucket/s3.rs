@@ -1,6 +1,7 @@
 //! S3, and servers that speak its API: where a bucket is, as whom to ask, and whom to trust.
 
 mod key_file;
+mod platform;
 
 use std::io;
 use std::sync::Arc;
@@ -8,8 +9,7 @@ use std::sync::Arc;
 use chronik_tls::HttpRequest;
 use object_store::StaticCredentialProvider;
 use object_store::aws::{
-    AmazonS3Builder, AmazonS3ConfigKey as Key, AwsAuthorizer, AwsCredential, AwsCredentialProvider,
-    Checksum,
+    AmazonS3Builder, AwsAuthorizer, AwsCredential, AwsCredentialProvider, Checksum,
 };
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -17,31 +17,14 @@ use rustls::pki_types::pem::PemObject;
 use self::key_file::KeyFile;
 use super::failure::Names;
 use super::given::{Given, Value, is_address};
-use super::keys::{Asker, checked};
 use super::transport::Transport;
 use super::{Cloud, no_retries};
 
 const NEEDS: &str = "S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL for a server that is not AWS's";
-const TOKEN_FILE: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
-/// AWS's variables that say whom to ask for keys.
-const PLATFORM: [(&str, Key); 8] = [
-    (TOKEN_FILE, Key::WebIdentityTokenFile),
-    ("AWS_ROLE_ARN", Key::RoleArn),
-    ("AWS_ROLE_SESSION_NAME", Key::RoleSessionName),
-    ("AWS_ENDPOINT_URL_STS", Key::StsEndpoint),
-    (
-        "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI",
-        Key::ContainerCredentialsRelativeUri,
-    ),
-    (
-        "AWS_CONTAINER_CREDENTIALS_FULL_URI",
-        Key::ContainerCredentialsFullUri,
-    ),
-    (
-        "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE",
-        Key::ContainerAuthorizationTokenFile,
-    ),
-    ("AWS_EC2_METADATA_SERVICE_ENDPOINT", Key::MetadataEndpoint),
+const VARIABLES: [&str; 3] = [
+    "AWS_ACCESS_KEY_ID",
+    "AWS_SECRET_ACCESS_KEY",
+    "AWS_SESSION_TOKEN",
 ];
 
 /// Signs requests to other services of AWS.
@@ -89,15 +72,7 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
             "{bucket} is a directory bucket, which takes other signatures and does not list its objects in order: use a general purpose bucket"
         ));
     }
-    let (name_of_keys, keys) = keys(given)?;
-    let has_session_token = keys.as_ref().is_some_and(|it| it.token.is_some());
-    let file = given.setting("aws.credentials.file")?;
-    let file = file.filter(|_| given.raw_setting("aws.access.key.id").is_none());
-    let (name_of_keys, keys): (_, AwsCredentialProvider) = match (file, keys) {
-        (Some(file), _) => (file.name.clone(), Arc::new(KeyFile::open(file)?)),
-        (None, Some(keys)) => (name_of_keys, Arc::new(StaticCredentialProvider::new(keys))),
-        (None, None) => (name_of_keys, of_platform(bucket, &region, given)?),
-    };
+    let (name_of_keys, has_session_token, keys) = keys(bucket, &region, given)?;
     let path_style = given.either("s3.path.style.access.enabled", &["AWS_S3_FORCE_PATH_STYLE"])?;
     let path_style = path_style.as_ref().map(Value::flag).transpose()?;
     let url = address(bucket, &region, endpoint.as_ref(), path_style)?;
@@ -136,54 +111,53 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
     })
 }
 
-/// The keys of the settings, or else those of the environment, and where they stand.
-fn keys(given: &Given<'_>) -> Result<(String, Option<AwsCredential>), String> {
-    let (name, id, secret, token) = match given.setting("aws.access.key.id")? {
-        Some(id) => (
-            format!("{} and .secret.access.key", id.name),
-            Some(id),
-            given.setting("aws.secret.access.key")?,
-            given.setting("aws.session.token")?,
-        ),
-        None => (
-            "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN".to_owned(),
-            given.variable(&["AWS_ACCESS_KEY_ID"])?,
-            given.variable(&["AWS_SECRET_ACCESS_KEY"])?,
-            given.variable(&["AWS_SESSION_TOKEN"])?,
-        ),
-    };
-    let keys = id.zip(secret).map(|(id, secret)| AwsCredential {
-        key_id: id.text,
-        secret_key: secret.text,
-        token: token.map(|it| it.text),
-    });
-    Ok((name, keys))
-}
-
-/// What asks for keys at the first request, and again before they expire.
-fn of_platform(
+/// Where the keys stand, whether they are temporary, and what gives them: the settings, their file, the environment or the
+/// platform. A source that is named in part is refused, as the next one would be another identity.
+fn keys(
     bucket: &str,
     region: &Value,
     given: &Given<'_>,
-) -> Result<AwsCredentialProvider, String> {
-    given.allows_platform(NEEDS)?;
-    let service = service("sts", region.word()?);
-    let role = (given.variable(&[TOKEN_FILE])?).and(given.variable(&["AWS_ROLE_ARN"])?);
-    let mut builder = AmazonS3Builder::new()
-        .with_bucket_name(bucket)
-        .with_region(&region.text)
-        .with_config(Key::StsEndpoint, &service)
-        .with_retry(no_retries())
-        .with_http_connector(Asker::new(role.and(Some(&service)))?);
-    for (name, key) in PLATFORM {
-        if let Some(value) = given.variable(&[name])? {
-            builder = builder.with_config(key, value.text.trim_end_matches('/'));
+) -> Result<(String, bool, AwsCredentialProvider), String> {
+    let fixed = |name, id: Value, secret: Value, token: Option<Value>| {
+        let is_temporary = token.is_some();
+        let keys: AwsCredentialProvider = Arc::new(StaticCredentialProvider::new(AwsCredential {
+            key_id: id.text,
+            secret_key: secret.text,
+            token: token.map(|it| it.text),
+        }));
+        (name, is_temporary, keys)
+    };
+    let [id, secret, token] = [
+        "aws.access.key.id",
+        "aws.secret.access.key",
+        "aws.session.token",
+    ]
+    .map(|it| given.setting(it));
+    match (id?, secret?, token?, given.setting("aws.credentials.file")?) {
+        (Some(id), Some(secret), token, _) => {
+            let name = format!("{} and .secret.access.key", id.name);
+            return Ok(fixed(name, id, secret, token));
         }
+        (None, _, _, Some(file)) => {
+            let name = file.name.clone();
+            return Ok((name, false, Arc::new(KeyFile::open(file)?)));
+        }
+        (Some(part), ..) | (_, Some(part), ..) | (_, _, Some(part), _) => {
+            return Err(part.lacks("both aws.access.key.id and aws.secret.access.key"));
+        }
+        (None, None, None, None) => {}
     }
-    let asking = builder.build().map_err(|error| error.to_string())?;
-    Ok(checked(asking.credentials(), |it| {
-        format!("{}{}", it.key_id, it.token.as_deref().unwrap_or_default())
-    }))
+    let [id, secret, token] = VARIABLES.map(|it| given.variable(&[it]));
+    if let (Some(id), Some(secret)) = (id?, secret?) {
+        let name = "AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN".to_owned();
+        return Ok(fixed(name, id, secret, token?));
+    }
+    given.allows_platform(NEEDS)?;
+    if let Some(part) = given.variable(&VARIABLES)? {
+        return Err(part.lacks("both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"));
+    }
+    let keys = platform::keys(bucket, region, given)?;
+    Ok(("the platform's role".to_owned(), false, keys))
 }
 
 /// `path_style` says whether the bucket is named in the path or in the host, if the operator has chosen.
