@@ -3,6 +3,7 @@
 import contextlib
 import http.server
 import threading
+import time
 from collections.abc import Callable, Iterator
 from email.message import Message
 from typing import NamedTuple
@@ -72,6 +73,22 @@ def demanding(encryption: str, key: str | None = None) -> Fault:
         return serve(request) if is_right else error(403, "AccessDenied")
 
     return check
+
+
+class OneWriteASecond:
+    """As Google and R2 limit each name. `refused` has those that were written faster."""
+
+    def __init__(self) -> None:
+        self.written: dict[str, float] = {}
+        self.refused: list[str] = []
+
+    def __call__(self, request: Request, serve: Serve) -> Answer:
+        if request.operation == "PUT":
+            if time.monotonic() < self.written.get(request.name, 0) + 1:
+                self.refused.append(request.name)
+                return error(429, "SlowDown")
+            self.written[request.name] = time.monotonic()
+        return serve(request)
 
 
 def flipped(content: bytes, bit: int = 0) -> bytes:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from remote.fake_s3 import FOREIGN, URL, FakeS3, demanding, gateway, sound
+from remote.fake_s3 import FOREIGN, URL, FakeS3, OneWriteASecond, demanding, gateway, sound
 from remote.flows import Flow
 from remote.remotes import STORAGE_ERROR, TIERED, answer_at, attempt, remote, wait_trouble, wait_uploaded
 from support.admin import create_topic
@@ -53,3 +53,12 @@ def test_uploads_ask_for_the_encryption_of_the_settings(started, store: FakeS3):
     broker = started(URL, settings)
     assert "s3.sse" not in broker.stderr()
     uploaded(broker).check()
+
+
+def test_conditional_writes_are_probed_within_the_limit_of_a_name(started, store: FakeS3):
+    store.fault = limit = OneWriteASecond()
+    store.ignores_conditions = True
+    broker = started(URL)
+    uploaded(broker)
+    assert limit.refused == []
+    wait_trouble(broker.bootstrap, "ignores If-None-Match")

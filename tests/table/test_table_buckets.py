@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from remote.fake_s3 import FOREIGN, FakeS3, demanding, gateway, sound
+from remote.fake_s3 import FOREIGN, FakeS3, OneWriteASecond, demanding, gateway, sound
 from table.lakes import ON_S3, Lake, numbered
 
 pytestmark = pytest.mark.chronik_only
@@ -51,3 +51,11 @@ def test_temporary_keys_stand_in_the_settings_or_a_file(store: FakeS3, new_lake:
     lake.commit("t", numbered(0, 10))
     writes = [it for it in store.requests if it.operation == "PUT"]
     assert {(it.user, it.headers["x-amz-security-token"]) for it in writes} == {("own", "token")}
+
+
+def test_a_store_may_take_one_write_a_second_for_each_name(store: FakeS3, new_lake: NewLake) -> None:
+    store.fault = OneWriteASecond()
+    lake = new_lake(ON_S3)
+    lake.create("t")
+    lake.commit("t", numbered(0, 10))
+    lake.assert_exact("t")

@@ -128,6 +128,13 @@ impl Default for RetryPolicy {
 }
 
 impl RetryPolicy {
+    /// The time between two requests that a store limits. By default it is over a second, as Google and R2 take one write a
+    /// second for each name.
+    #[must_use]
+    pub const fn long_pause(&self) -> Duration {
+        self.pause.saturating_mul(12)
+    }
+
     /// The pause after so many failures, with up to half as much again by `token`, so that tries that fail together spread.
     pub(crate) fn pause_after(&self, failures: u32, token: Token) -> Duration {
         let pause = (self.pause).saturating_mul(1 << failures.saturating_sub(1).min(8));

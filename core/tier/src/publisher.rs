@@ -149,8 +149,8 @@ impl Memory {
         let name = name::of_catalog(number);
         io.put_new(name.clone(), bytes.clone()).await?;
         let overwrites = match self.overwrites {
-            Some(false) => Some(false),
-            known => takes_again(io, name, bytes).await.or(known),
+            None => takes_again(io, name, bytes).await,
+            known => known,
         };
         let listed = list_catalogs(io).await?;
         if listed.first().is_some_and(|it| it.0 > number) && !mutant!(CatalogNotListed) {
@@ -232,8 +232,9 @@ impl Memory {
     }
 }
 
-/// Whether the store takes a second conditional write; `None` if it fails.
+/// Whether the store takes a second conditional write; `None` if it fails. Some stores would refuse one that follows at once.
 async fn takes_again(io: &Io, name: String, bytes: Bytes) -> Option<bool> {
+    io.wait(None, io.retry_policy.long_pause()).await;
     match io.send(ObjectOp::PutNew { name, bytes }).await {
         Ok(_) => Some(true),
         Err(Failure::Store(_, ObjectError::Exists)) => Some(false),
