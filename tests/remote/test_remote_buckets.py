@@ -1,11 +1,14 @@
 """What stands between a node and its objects: gateways, policies, limits and other programs. All is on loopback."""
 
+import time
+
 import pytest
 
-from remote.fake_s3 import FOREIGN, URL, FakeS3, OneWriteASecond, demanding, gateway, sound
+from remote.fake_s3 import FOREIGN, URL, FakeS3, OneWriteASecond, demanding, error, gateway, sound
 from remote.flows import Flow
 from remote.remotes import STORAGE_ERROR, TIERED, answer_at, attempt, remote, wait_trouble, wait_uploaded
 from support.admin import create_topic
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker
 
 pytestmark = pytest.mark.chronik_only
@@ -62,3 +65,24 @@ def test_conditional_writes_are_probed_within_the_limit_of_a_name(started, store
     uploaded(broker)
     assert limit.refused == []
     wait_trouble(broker.bootstrap, "ignores If-None-Match")
+
+
+def test_a_store_that_throttles_gets_few_requests(started, store: FakeS3):
+    broker = started(URL, {"remote.log.manager.task.interval.ms": "1000"})
+    create_topic(broker.bootstrap, "orders", 40, TIERED)
+    flow = Flow(broker.bootstrap, "orders", 40, record_bytes=100)
+    flow.write(4_000)
+    wait_uploaded(broker.bootstrap, "orders")
+    store.fault = lambda _request, _serve: error(503, "SlowDown")
+    before = len(store.requests)
+    flow.write(4_000)
+    wait_trouble(broker.bootstrap, "SlowDown")
+    wait_until("the first failures", PATIENCE_S, lambda: len(store.requests) > before + 20)
+    began, before = time.monotonic(), len(store.requests)
+    time.sleep(4)
+    seen = [it for it in store.requests[before:] if "/catalog/" not in it.name]
+    # The requests of 32 rounds may have been under way.
+    assert len(seen) < 32 + 3 * (time.monotonic() - began)
+    store.fault = sound
+    wait_uploaded(broker.bootstrap, "orders")
+    flow.check()

@@ -311,6 +311,8 @@ mod chosen {
         DeletesBeforePublished: "a leader deletes what a commit has dropped before a catalog has that commit",
         UnreadablePageIsEmpty: "a sweep takes a page that it can not read for an empty one",
         OrphansStay: "a leader never raises the floor for the orphans of failed uploads",
+        EachRoundTriesTheStore: "all rounds of a node send their requests to a store that fails them all",
+        RefusedWriteIsListed: "each round that follows a refused write lists its folder",
         LeaderIgnoresBucket: "a new leader goes on with a log that lacks records of the bucket",
         RecordsPublishedBeforeSchemas: "the registry's topic is uploaded like any other, so a catalog may have records without their schemas",
         SchemaIdsWithoutGap: "a registry that has lost schemas goes on with the next id that it knows",

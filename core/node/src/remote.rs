@@ -8,6 +8,7 @@
 
 mod admission;
 mod attached;
+mod backoff;
 mod bases;
 mod budget;
 mod catalogs;
@@ -177,6 +178,12 @@ impl Remote {
             self.parts.take(input, &mut cx);
         }
         self.parts.go_on(&mut cx);
+        while let Some(done) = cx.shared.backoff.next_unsent() {
+            if let Some(owner) = cx.shared.owners.remove(&done.token) {
+                self.parts.step_owner(owner, Input::Object(done), &mut cx);
+                self.parts.go_on(&mut cx);
+            }
+        }
     }
 
     /// When it wants [`RemoteInput::Tick`].

@@ -175,6 +175,12 @@ impl ObjectOp {
 }
 
 impl ObjectError {
+    /// Whether the store has not served the request. The other errors are answers about the object.
+    #[must_use]
+    pub const fn is_refusal(&self) -> bool {
+        matches!(self, Self::Denied(_) | Self::Failed(_))
+    }
+
     pub(crate) fn timed_out() -> Self {
         Self::Failed("the store has not answered in time".to_owned())
     }

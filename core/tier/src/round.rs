@@ -201,6 +201,9 @@ impl Round {
             let result = turn.run().await;
             turn.note(result);
             let memory = turn.memory;
+            memory
+                .garbage
+                .note(turn.report.failure.as_ref(), turn.io.now().mono);
             memory.garbage.invariants(memory.writer.next);
             Report {
                 is_compacting: memory.compactor.is_at_work(),

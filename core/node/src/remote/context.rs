@@ -13,9 +13,10 @@ use chronik_model::{Mono, Now, TopicId, TopicPartition};
 use chronik_status::{BadObject, RemoteTopic, StoreRequests};
 use chronik_tier::ask::{Ask, Reply};
 use chronik_tier::name::Name;
-use chronik_tier::{Failure, ObjectData, ObjectDone, ObjectError, ObjectOp, Outbox, Token};
+use chronik_tier::{Failure, ObjectData, ObjectDone, ObjectOp, Outbox, Token};
 
 use super::attached::at_source;
+use super::backoff::Backoff;
 use super::{RemoteConfig, RemoteOutput};
 
 /// Catalogs, and rounds that are in a hurry, follow each other after this part of the task interval.
@@ -49,6 +50,7 @@ pub(super) struct Shared {
     pub(super) is_admitted: bool,
     /// Something suggests that the bucket is lost, so the catalog is read again.
     pub(super) doubts_bucket: bool,
+    pub(super) backoff: Backoff,
     pub(super) requests: StoreRequests,
     /// What was counted of each topic.
     pub(super) topics: BTreeMap<TopicId, RemoteTopic>,
@@ -78,6 +80,7 @@ impl Shared {
             owners: BTreeMap::new(),
             is_admitted: false,
             doubts_bucket: false,
+            backoff: Backoff::default(),
             requests: StoreRequests::default(),
             topics: BTreeMap::new(),
             deleted_topics: RemoteTopic::default(),
@@ -89,12 +92,11 @@ impl Shared {
     }
 
     pub(super) fn count_answer(&mut self, done: &ObjectDone) {
+        self.backoff.note(done);
         match &done.result {
             Ok(ObjectData::Bytes(bytes)) => self.requests.read_bytes += bytes.len() as u64,
-            Err(ObjectError::Denied(_) | ObjectError::Failed(_)) => {
-                return self.requests.failed += 1;
-            }
-            Ok(_) | Err(ObjectError::Absent | ObjectError::Exists) => {}
+            Err(error) if error.is_refusal() => return self.requests.failed += 1,
+            Ok(_) | Err(_) => {}
         }
         self.unserved = None;
     }
@@ -159,7 +161,15 @@ impl Context<'_> {
     pub(super) fn send_requests(&mut self) {
         let counts = &mut self.shared.requests;
         let (now, timeout) = (self.now.mono, self.shared.config.retry_policy.timeout);
+        let pause = self.shared.config.retry_policy.long_pause();
         for mut request in self.shared.outbox.objects.drain(..) {
+            // The other jobs are few, or a client waits for them.
+            let owner = self.shared.owners.get(&request.token);
+            if matches!(owner, Some(Owner::Round(_) | Owner::Groups))
+                && !self.shared.backoff.admits(&request, now, pause)
+            {
+                continue;
+            }
             let running = self
                 .shared
                 .unserved

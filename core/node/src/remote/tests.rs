@@ -229,6 +229,37 @@ fn an_outage_is_named_and_the_uploads_go_on_behind_it() {
 }
 
 #[test]
+fn a_store_that_throttles_gets_few_requests_and_no_listing_of_a_partition() {
+    let mut bench = Bench::new(&[]);
+    let partitions = bench.topic("t", (100, 0), &[]);
+    bench.run(100);
+    bench.bucket.set_faults(Faults {
+        throttled: 1000,
+        ..latency(Duration::from_millis(50))
+    });
+    let before = bench.remote.status(bench.time()).requests;
+    partitions.iter().for_each(|it| bench.append(*it, 1));
+    bench.run(100);
+    let status = bench.remote.status(bench.time());
+    assert_eq!(status.failing_partitions, 100);
+    assert!(status.requests.puts - before.puts < 150, "{status:?}");
+    // Once in an interval the node looks for its catalog, with four tries.
+    assert!(status.requests.lists - before.lists <= 16, "{status:?}");
+    bench.bucket.set_faults(Faults::default());
+    bench.run(100);
+    assert!(partitions.iter().all(|it| bench.published_end(*it) == 1));
+}
+
+chronik_model::killed_by!(
+    EachRoundTriesTheStore,
+    a_store_that_throttles_gets_few_requests_and_no_listing_of_a_partition
+);
+chronik_model::killed_by!(
+    RefusedWriteIsListed,
+    a_store_that_throttles_gets_few_requests_and_no_listing_of_a_partition
+);
+
+#[test]
 fn rounds_that_hang_are_bounded_and_hold_up_no_first_head() {
     let mut bench = Bench::new(&[]);
     bench.topic("t", (3 * MAX_ROUNDS, 0), &[]);

@@ -1,6 +1,7 @@
 //! Deleting objects: those that this leader's commits have dropped, and the orphans that a sweep finds.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use chronik_model::tier::{Head, Heads, Stamp};
 use chronik_model::{Mono, mutant};
@@ -13,6 +14,8 @@ use crate::tree::{Dropped, Tree};
 
 /// Commits whose garbage is remembered while deletions fail. A sweep finds the rest.
 const MAX_HEAPS: usize = 64;
+/// While the store refuses rounds, their writes call for a sweep only so often. A write that has failed may still have arrived.
+const REFUSED_SWEEP_PAUSE: Duration = Duration::from_secs(300);
 
 /// What a leader knows of garbage. All of it may be forgotten, as each new leader sweeps.
 #[derive(Debug, Default)]
@@ -21,6 +24,8 @@ pub(super) struct Garbage {
     /// The last name that the sweep under way has seen.
     swept_to: Option<String>,
     sweep_at: Mono,
+    /// Since when the store has refused each round, or the last sweep began.
+    refused_since: Option<Mono>,
     /// The newest orphan that a sweep had to leave, as it was not below the floor.
     spared: Option<Stamp>,
 }
@@ -45,6 +50,12 @@ impl Garbage {
             published_at: None,
             dropped,
         });
+    }
+
+    /// Takes the outcome of a round.
+    pub(super) fn note(&mut self, failure: Option<&Failure>, now: Mono) {
+        let is_refused = matches!(failure, Some(Failure::Store(_, error)) if error.is_refusal());
+        self.refused_since = self.refused_since.or(Some(now)).filter(|_| is_refused);
     }
 
     pub(super) fn is_gone(&self) -> bool {
@@ -128,10 +139,15 @@ impl Turn<'_> {
         let garbage = &mut memory.garbage;
         if garbage.swept_to.is_none() {
             let is_freed = garbage.spared.take_if(|it| *it < published.floor).is_some();
-            let has_littered = std::mem::take(&mut memory.writer.has_littered);
+            let waits = garbage
+                .refused_since
+                .is_some_and(|at| now < at + REFUSED_SWEEP_PAUSE);
+            let has_littered =
+                memory.writer.has_littered && (!waits || mutant!(RefusedWriteIsListed));
             if !(is_freed || has_littered || garbage.sweep_at <= now) {
                 return Ok(());
             }
+            (memory.writer.has_littered, garbage.refused_since) = (false, None);
             garbage.sweep_at = now + self.facts.settings.sweep_interval;
         }
         let after = garbage.swept_to.get_or_insert_default().clone();
