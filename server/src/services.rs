@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use chronik_console::Console;
-use chronik_http::{Health, Node, Port, Service, StatusService};
+use chronik_http::{Health, Monitors, Node, Port, Service, StatusService};
 use chronik_metrics::{Metrics, MetricsView};
 use chronik_mirror_service::Mirrors;
 use chronik_registry_service::Registry;
@@ -22,6 +22,7 @@ pub(crate) fn ports(node: &Arc<dyn Node>, config: &ServerConfig) -> Vec<Port> {
     let mut health = Health {
         metrics: Metrics::new(node.sources().clone(), view),
         statuses: Arc::<StatusService>::clone(&status),
+        monitors: Some(Monitors::new(node, config)),
         more_index: "",
     };
     let mut first: Vec<Arc<dyn Service>> = Vec::new();

@@ -220,7 +220,7 @@ def test_other_origins_and_names_are_refused(server: ChronikBroker):
     ):
         assert statuses(api, headers) == [403] * 3, headers
         assert [
-            api.send("GET", it, headers=headers).status for it in ("/metrics", "/readyz", "/v1/cluster/status")
+            api.send("GET", it, headers=headers).status for it in ("/metrics", "/readyz", "/v1/cluster/status?healed")
         ] == [200] * 3
     assert statuses(api, {"Content-Type": "text/plain"}) == [200, 415, 415]
     assert api.send("GET", "/").body.startswith("/metrics  for Prometheus")
@@ -293,7 +293,7 @@ def test_callers_have_the_rights_of_their_login(new_broker):
     bob, cat = Api(server, header(BOB)), Api(server, header(issuer.login("cat")))
 
     for route, methods in api.described["paths"].items():
-        for method in methods if route != "/v1/cluster/status" else ():
+        for method in methods:
             for headers in ({}, header(Login(PLAIN, "bob", "wrong")), {"Authorization": "Basic !"}):
                 answer = api.send(method.upper(), route.replace("{", "").replace("}", ""), None, headers)
                 assert answer.status == 401 and "Basic" in answer.headers["WWW-Authenticate"], route

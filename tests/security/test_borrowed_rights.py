@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from schemas.registries import fixed
+from schemas.registries import basic, fixed
 from security.acls import PREFIXED, Acl
 from security.logins import ADMIN, Login, Session
 from security.tenants import ANN, PAY, Tenants, header
@@ -120,3 +120,36 @@ def test_a_table_has_only_the_columns_of_schemas_that_its_producers_may_read(ten
     load = lambda: tenants.ports["catalog"].request("GET /v1/namespaces/kafka/tables/ann_table", None, header(ANN)).body
     wait_until("the last column", PATIENCE_S, lambda: b'"name":"last"' in load())
     assert b"salary" not in load() and b"in_both" in load()
+
+
+def test_strangers_get_verdicts_and_the_status_needs_describe_on_the_cluster(tenants: Tenants):
+    ask = lambda path, headers=None: tenants.ports["metrics"].request(f"GET {path}", None, headers)
+    callers = (None, basic("admin", "wrong"), header(ANN), header(ADMIN))
+    assert [ask("/v1/cluster/status", it).status for it in callers] == [401, 401, 403, 200]
+    assert "Basic" in ask("/v1/cluster/status").headers["WWW-Authenticate"]
+    assert json.loads(ask("/v1/cluster/status?healed=all").body).keys() == {"ok", "blocked_by"}
+
+
+def test_metrics_can_need_a_login(request: pytest.FixtureRequest):
+    port = Tenants(request, {"metrics.authentication.enable": "true"}).ports["metrics"]
+    answers = [port.request("GET /metrics", None, it) for it in (None, header(ANN), header(ADMIN))]
+    assert [(it.status, b"chronik_connections" in it.body) for it in answers] == [(401, 0), (403, 0), (200, 1)]
+    assert port.request("GET /readyz").status == 200
+
+
+def test_the_catalog_port_tells_neither_of_tables_of_others_nor_the_errors_of_their_store(tenants: Tenants):
+    load = lambda name, login: tenants.ports["catalog"].request(
+        f"GET /v1/namespaces/kafka/tables/{name}", None, header(login)
+    )
+    tenants.grant(Acl("ann", "Read", "Topic", "pay_", PREFIXED))
+    tenants.run(
+        PAY, "topic", "create", "pay.t", "--config=chronik.table.enable=true", "--config=chronik.table.lag.ms=100"
+    )
+    tenants.run(PAY, "produce", "pay.t", "row")
+    wait_until("the table", PATIENCE_S, lambda: load("pay_t", PAY).status == 200)
+    assert [load(it, ANN).status for it in ("pay_t", "pay_none")] == [404, 404]
+
+    (folder := tenants.node.root / "lake/kafka/ann_broken/metadata").mkdir(parents=True)
+    (folder / "v1.metadata.json").write_text("no JSON")
+    answer = load("ann_broken", ANN)
+    assert answer.status == 503 and b"the node's log says why" in answer.body

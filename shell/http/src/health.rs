@@ -1,6 +1,6 @@
 //! The routes of metrics and health. A thread of its own writes the page of metrics.
 //!
-//! No handler here reads a body or takes a place in a lane.
+//! No handler here reads a body, and no probe takes a place in a lane.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -13,7 +13,8 @@ use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
 use crate::{
-    Access, Begun, GET_OR_HEAD, Problem, Request, Response, ResponseInParts, Route, Service,
+    Access, Begun, GET_OR_HEAD, Monitors, Problem, Request, Response, ResponseInParts, Route,
+    Service, Work,
 };
 
 const PATHS: [&str; 6] = [
@@ -48,6 +49,8 @@ pub struct Health {
     pub metrics: Metrics,
     /// What the other routes show.
     pub statuses: Arc<dyn Statuses>,
+    /// `None` lets everybody read everything.
+    pub monitors: Option<Arc<Monitors>>,
     /// Lines for `/` about the other services of the port.
     pub more_index: &'static str,
 }
@@ -61,6 +64,22 @@ impl Service for Health {
     fn routes(&self) -> Vec<Route> {
         let route = |path| Route::new(GET_OR_HEAD, path, Access::Everybody);
         PATHS.map(route).to_vec()
+    }
+
+    fn check(&self, request: &Request<'_>) -> Result<Option<Work>, Problem> {
+        (self.monitors.as_ref()).map_or(Ok(None), |it| it.check(request.head))
+    }
+
+    fn refuse(&self, problem: Problem) -> Response {
+        let mut response = match problem.status {
+            404 | 405 => Response::empty(problem.status),
+            status => json(status, &json!({ "detail": problem.detail })),
+        };
+        let allowed = (!problem.methods.is_empty()).then(|| problem.methods.join(","));
+        (response.headers).extend(allowed.map(|it| ("allow", it.into())));
+        let challenges = problem.challenges.into_iter();
+        (response.headers).extend(challenges.map(|it| ("www-authenticate", it.into())));
+        response
     }
 
     fn begin(self: Arc<Self>, request: Request<'_>) -> Result<Begun, Problem> {

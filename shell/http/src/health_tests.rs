@@ -87,6 +87,7 @@ fn serve(statuses: Alone, number: u16) -> io::Result<SocketAddr> {
         services: vec![Arc::new(Health {
             metrics,
             statuses: Arc::new(statuses),
+            monitors: None,
             more_index: "",
         })],
     };

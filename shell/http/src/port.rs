@@ -160,6 +160,10 @@ async fn serve(
     body: Body,
 ) -> axum::response::Response {
     let (service, admitted) = table.admit(head);
+    let admitted = match admitted {
+        Ok(request) => checked(&**service, request, &caller).await,
+        Err(problem) => Err(problem),
+    };
     let answered = match admitted.and_then(|request| Arc::clone(service).begin(request)) {
         Ok(Begun::Answered(response)) => Ok(response),
         Ok(Begun::Later(response)) => Ok(response.await),
@@ -181,6 +185,18 @@ async fn serve(
         service.refuse(problem)
     });
     response.into()
+}
+
+async fn checked<'a>(
+    service: &dyn Service,
+    request: Request<'a>,
+    caller: &HttpCaller,
+) -> Result<Request<'a>, Problem> {
+    let check = service.check(&request)?;
+    if let Some(work) = check {
+        work.run(caller.clone(), Body::empty()).await?;
+    }
+    Ok(request)
 }
 
 impl Table {

@@ -33,6 +33,14 @@ pub trait Service: Debug + Send + Sync {
         Vec::new()
     }
 
+    /// Work that has to succeed before a request begins, for a check that blocks. Its response is dropped.
+    ///
+    /// # Errors
+    /// The caller is refused at once.
+    fn check(&self, _request: &Request<'_>) -> Result<Option<Work>, Problem> {
+        Ok(None)
+    }
+
     /// Takes a request that the guard has let through, without its body.
     ///
     /// # Errors

@@ -16,6 +16,8 @@ pub struct MetricsConfig {
     pub kafka_names: bool,
     /// One series for each partition, `metrics.partition.level`.
     pub partitions: bool,
+    /// Scrapers authenticate, `metrics.authentication.enable`.
+    pub needs_login: bool,
 }
 
 impl MetricsConfig {
@@ -26,6 +28,7 @@ impl MetricsConfig {
             address,
             kafka_names: settings.is_on("metrics.kafka.names.enable"),
             partitions: settings.is_on("metrics.partition.level"),
+            needs_login: settings.is_on("metrics.authentication.enable"),
         }
     }
 }

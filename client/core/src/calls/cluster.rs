@@ -73,6 +73,13 @@ pub fn describe_cluster() -> TypedCall<DescribeClusterRequest, Answer<Vec<Descri
     })
 }
 
+/// Whether the client has Describe on the cluster. Without it, a broker names none of its permissions.
+pub fn may_describe_cluster() -> TypedCall<DescribeClusterRequest, bool> {
+    let request =
+        DescribeClusterRequest::default().with_include_cluster_authorized_operations(true);
+    TypedCall::new(request, |it| it.cluster_authorized_operations > 0)
+}
+
 /// The nodes that vote on the metadata, or copy it.
 pub fn quorum_members() -> TypedCall<DescribeQuorumRequest, Answer<Vec<NodeId>>> {
     let topic = TopicData::default()

@@ -36,7 +36,7 @@ pub(crate) const STATUS: Route = Route {
     id: "status",
     method: "GET",
     path: "/v1/cluster/status",
-    about: "The one status. With a question it gives only the verdict: 200 for yes, 503 for no.",
+    about: "The one status. Needs Describe on the cluster. With a question it gives everybody the verdict: 200 for yes, 503 for no.",
     need: Need::Look,
     query: &[fields! {
         may "safe_to_stop": Integer, "May this node be stopped?";

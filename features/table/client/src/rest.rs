@@ -389,9 +389,19 @@ fn connect(key: &str, url: &str) -> Result<KeptHttp, String> {
     http.map_err(|why| format!("{key}: {why}"))
 }
 
+/// RFC 6749, section 5.2.
+const OAUTH_ERRORS: [&str; 6] = [
+    "invalid_client",
+    "invalid_grant",
+    "invalid_request",
+    "invalid_scope",
+    "unauthorized_client",
+    "unsupported_grant_type",
+];
+
 fn fetch_token(endpoint: &KeptHttp, form: &str) -> Result<String, String> {
     let headers = [("Content-Type", &b"application/x-www-form-urlencoded"[..])];
-    let answer: Value = Answer::to(
+    let answer = Answer::to(
         endpoint,
         HttpRequest {
             method: "POST",
@@ -399,8 +409,15 @@ fn fetch_token(endpoint: &KeptHttp, form: &str) -> Result<String, String> {
             headers: &headers,
             body: form.as_bytes(),
         },
-    )?
-    .json()?;
+    )?;
+    // An endpoint may repeat the secret in its words. So only a code of OAuth is passed on.
+    if !matches!(answer.0, 200..=299) {
+        let body: Value = serde_json::from_slice(&answer.1).unwrap_or_default();
+        let code = OAUTH_ERRORS.into_iter().find(|it| body["error"] == *it);
+        let code = code.unwrap_or("without a code of OAuth");
+        return Err(format!("status {}, {code}", answer.0));
+    }
+    let answer: Value = answer.json()?;
     Ok(answer["access_token"]
         .as_str()
         .ok_or("the answer has no access_token")?

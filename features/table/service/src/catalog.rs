@@ -12,6 +12,7 @@ use chronik_http::{
     Route, Visit,
 };
 use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
+use chronik_runtime::log;
 use chronik_settings::{HostPort, ServerConfig};
 use chronik_table::{Progress, table_name};
 use chronik_table_client::Warehouse;
@@ -204,16 +205,25 @@ impl CatalogPort {
         let version = loaded.as_ref().ok().and_then(Option::as_ref);
         let topic = version
             .and_then(|it| TopicName::new(&Progress::of(&it.metadata).ok()?.origin.topic).ok());
-        if readable(client, vec![topic.clone().unwrap_or(as_topic)])?.is_empty() {
+        if let Some((topic, version)) = topic.zip(version)
+            && !readable(client, vec![topic])?.is_empty()
+        {
+            return Ok(response(200, &json!(version)));
+        }
+        // From here on, the answer must not tell whether another's table has this name.
+        if readable(client, vec![as_topic])?.is_empty() {
             return Err(Problem::new(
                 403,
                 format!("the table {name} needs the permission Read on its topic"),
             ));
         }
-        match loaded.map_err(|why| Problem::new(503, why.to_string()))? {
-            Some(version) if topic.is_some() => Ok(response(200, &json!(version))),
-            _ => Ok(missing()),
+        // What a bucket or an outside catalog says is for the operator.
+        if let Err(why) = &loaded {
+            log!(WARN, "the catalog port cannot load the table {name}: {why}");
+            let why = "the table can not be loaded now: the node's log says why";
+            return Err(Problem::new(503, why));
         }
+        Ok(missing())
     }
 }
 
