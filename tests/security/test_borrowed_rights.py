@@ -1,7 +1,9 @@
 """Nothing acts with more rights than the user whose input it follows."""
 
+import base64
 import json
 from contextlib import closing
+from urllib.parse import quote_plus
 
 import pytest
 
@@ -153,3 +155,28 @@ def test_the_catalog_port_tells_neither_of_tables_of_others_nor_the_errors_of_th
     (folder / "v1.metadata.json").write_text("no JSON")
     answer = load("ann_broken", ANN)
     assert answer.status == 503 and b"the node's log says why" in answer.body
+
+
+def ask_token(tenants: Tenants, headers: dict[str, str]) -> tuple[int, dict]:
+    answer = tenants.ports["catalog"].request("POST /v1/oauth/tokens", b"grant_type=client_credentials", headers)
+    return answer.status, json.loads(answer.body)
+
+
+@pytest.mark.parametrize("login", [ANN, PAY], ids=["SCRAM", "PLAIN"])
+def test_a_token_of_the_catalog_port_hides_the_password_ends_and_is_good_only_there(tenants: Tenants, login: Login):
+    issued = ask_token(tenants, header(login))[1]
+    token = issued["access_token"]
+    parts = [base64.urlsafe_b64decode(it[: len(it) // 4 * 4]) for it in token.split("~")]
+    assert login.secret[:6].encode() not in b"".join(parts) and issued["expires_in"] == 3_600
+
+    bearer = lambda token: {"Authorization": f"Bearer {token}"}
+    status = lambda port, path, token: tenants.ports[port].request(f"GET {path}", None, bearer(token)).status
+    assert [status("catalog", "/v1/namespaces", token), status("registry", "/subjects", token)] == [200, 401]
+    expiry = token.split("~")[2]
+    assert status("catalog", "/v1/namespaces", token.replace(expiry, str(int(expiry) + 1))) == 401
+    assert ask_token(tenants, bearer(token))[0] == 401
+
+
+def test_the_token_endpoint_takes_a_password_as_it_is_and_form_encoded(tenants: Tenants):
+    secrets = (ANN.secret, quote_plus(ANN.secret), "a%2Bc")
+    assert [ask_token(tenants, basic("ann", it))[0] for it in secrets] == [200, 200, 401]

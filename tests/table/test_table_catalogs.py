@@ -98,7 +98,8 @@ def test_engines_log_in_with_client_credentials_and_learn_where_the_bucket_is(
     port, grant = Endpoint(lake.url), b"grant_type=client_credentials"
     ask = lambda form, headers=None: port.request("POST /v1/oauth/tokens", form, headers)
     bearer = {"Authorization": "Bearer " + json.loads(ask(grant, basic("ann", password)).body)["access_token"]}
-    assert ask(b"grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Atoken-exchange", bearer).status == 200
+    exchange = b"grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Atoken-exchange"
+    assert [ask(exchange, it).status for it in (bearer, basic("ann", password))] == [401, 200]
     assert [ask(it).status for it in (grant, b"grant_type=password", b"", b"\xff=%")] == [401, 400, 400, 400]
     assert ask(grant, basic("ann", password) | {"Origin": "http://other.example"}).status == 403
     changed = {"Authorization": bearer["Authorization"][:-8]}

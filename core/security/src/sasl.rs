@@ -12,6 +12,7 @@ mod oauth;
 mod plain;
 mod refusal;
 mod scram;
+mod sealed;
 mod secret;
 mod server;
 #[cfg(test)]
@@ -27,6 +28,7 @@ pub use mechanism::{Mechanism, ScramHash};
 pub use plain::PlainUsers;
 pub use refusal::Refusal;
 pub use scram::{DEFAULT_ITERATIONS, ITERATIONS, ScramCredential};
+pub use sealed::Sealer;
 pub use secret::Secret;
 pub use server::{Accounts, Admitted, Checks, ServerLogin, Step, TokenAccount};
 pub use tokens::{Fingerprint, TokenKey};

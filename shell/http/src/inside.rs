@@ -13,7 +13,7 @@ use chronik_client::Login;
 use chronik_model::Principal;
 use chronik_node::Client;
 use chronik_security::authorizer::Authorizer;
-use chronik_security::sasl::{Accounts, Credentials, Mechanism};
+use chronik_security::sasl::{Accounts, Credentials, Mechanism, PlainUsers, Sealer};
 use chronik_settings::ServerConfig;
 
 use crate::server::Remote;
@@ -74,6 +74,8 @@ pub struct Inside {
     is_cluster: bool,
     /// Where a token has the name of its user.
     subject_claim: String,
+    /// The listener's users of PLAIN.
+    plain: PlainUsers,
 }
 
 impl Inside {
@@ -112,6 +114,7 @@ impl Inside {
         let logins = config.logins.listeners.get(&listener);
         Self {
             subject_claim: logins.map_or_else(String::new, |it| it.0.jwt.subject_claim.clone()),
+            plain: logins.map(|it| it.0.plain.clone()).unwrap_or_default(),
             node: Arc::clone(node),
             listener,
             mechanisms: config.mechanisms(listener),
@@ -172,6 +175,30 @@ impl Inside {
         Some(Principal::user(
             claims[&self.subject_claim].as_str()?.trim(),
         ))
+    }
+
+    /// A token that any node can turn back into a checked password, until `expiry_ms`. `None` without metadata.
+    pub fn seal(&self, user: &str, password: &str, expiry_ms: i64) -> Option<String> {
+        // Without SASL no password counts, and there may be no secret to hide one with.
+        let password = if self.mechanisms.is_empty() {
+            ""
+        } else {
+            password
+        };
+        self.with_sealer(|it| it.seal(user, password, expiry_ms))
+    }
+
+    /// The user and the password in a token of [`Self::seal`].
+    pub fn unseal(&self, token: &str, now_ms: i64) -> Option<(String, String)> {
+        self.with_sealer(|it| it.open(token, now_ms))?
+    }
+
+    fn with_sealer<T>(&self, work: impl FnOnce(Sealer<'_>) -> T) -> Option<T> {
+        let view = self.node.view()?;
+        Some(work(Sealer {
+            accounts: view.image.logins(),
+            plain: &self.plain,
+        }))
     }
 
     fn credentials(&self, header: Option<&str>) -> Result<Credentials, String> {

@@ -26,6 +26,10 @@ impl PlainUsers {
         self.0.is_empty()
     }
 
+    pub(super) fn password(&self, user: &str) -> Option<&Secret> {
+        self.0.get(user)
+    }
+
     /// Takes as long for a user who does not exist as for one who does.
     pub(super) fn check(&self, message: &Message<'_>) -> Result<(), Refusal> {
         let (known, nobody) = (self.0.get(message.user), Secret::default());

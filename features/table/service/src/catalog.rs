@@ -104,12 +104,17 @@ impl CatalogPort {
 
     pub(crate) fn begin(self: &Arc<Self>, request: Request<'_>) -> Begun {
         let port = Arc::clone(self);
-        let header = request.head.header("authorization").map(tokens::unwrapped);
+        let header = request.head.header("authorization").map(str::to_owned);
         let Some(&(_, question)) = ROUTES.get(request.route) else {
             return Begun::Work(self.lane.work(true, move |body, visit| {
                 let check = |it: &str| port.log_in(visit, Some(it)).map(drop);
                 let form = String::from_utf8_lossy(&body);
-                Ok(tokens::answer(&form, header.as_deref(), &check))
+                Ok(tokens::answer(
+                    &port.inside,
+                    &form,
+                    header.as_deref(),
+                    &check,
+                ))
             }));
         };
         let mut values: BTreeMap<_, _> = request.values.into_btree();
@@ -125,6 +130,7 @@ impl CatalogPort {
         }
         let is_head = request.head.method == "HEAD";
         Begun::Work(self.lane.work(false, move |_, visit| {
+            let header = header.map(|it| tokens::unwrapped(&port.inside, &it));
             let client = port.log_in(visit, header.as_deref())?;
             let response = port.answer(question, &values, client)?;
             Ok(if is_head && response.status == 200 {
