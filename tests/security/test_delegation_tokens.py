@@ -10,6 +10,8 @@ import pytest
 from security.acls import AUTHORIZER, Acl, grant
 from security.encrypted import logged
 from security.logins import ADMIN, FAILED, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, sasl_listener
+from security.tenants import ANN as TENANT
+from security.tenants import Tenants
 from support import kafka_tools
 from support.codes import final_code
 from support.exchange import Request
@@ -132,3 +134,13 @@ def test_tokens_outlive_a_restart_and_not_their_key(server: ChronikBroker):
         server.restart()
         assert login.attempt(server.port).code == code, key
     assert create(Session(server, ANN))["errorCode"] == DISABLED
+
+
+def test_a_deleted_user_takes_its_tokens_along(request: pytest.FixtureRequest):
+    tenants = Tenants(request)
+    tokens = [login_of(create(Session(tenants.node, it))) for it in (TENANT, ADMIN)]
+    codes = lambda: [it.attempt(tenants.node.port).code for it in tokens]
+    tenants.run(ADMIN, "user", "set-password", TENANT.user, input="another password\n")
+    assert codes() == [0, 0]
+    tenants.run(ADMIN, "user", "delete", TENANT.user)
+    assert codes() == [FAILED, 0]

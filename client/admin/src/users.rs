@@ -116,7 +116,7 @@ pub fn set_password(
     store(client, &what, (user, password), salting, &old)
 }
 
-/// Removes all credentials of a user. Its ACLs and quotas stay.
+/// Removes all credentials of a user, with which Chronik ends its delegation tokens. Its ACLs and quotas stay.
 ///
 /// # Errors
 /// Those of [`Client::call`]; [`ClientError::Refused`] without Alter on the cluster, and with `RESOURCE_NOT_FOUND`.

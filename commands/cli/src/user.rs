@@ -32,7 +32,7 @@ pub enum UserCommand {
     Import(import::ImportArgs),
     /// List the users and their mechanisms.
     List,
-    /// Delete users. Their ACLs, quotas and open connections stay.
+    /// Delete users and their delegation tokens. Their ACLs, quotas and open connections stay.
     Delete {
         /// Users to delete.
         #[arg(required = true, value_name = "USER")]

@@ -44,7 +44,10 @@ pub(crate) fn decide(context: &Context<'_>, request: &LoginRequest) -> Outcome {
                 records.push(origin(logins, random, false));
             }
             let results = changes.iter().map(|it| alter(logins, it, &mut records));
-            results.collect()
+            let results: Vec<_> = results.collect();
+            let orphans = orphaned_tokens(logins, &records);
+            records.extend(orphans);
+            results
         }
         LoginRequest::Bootstrap(name, credentials, random) => {
             return bootstrap(context, name, credentials, random);
@@ -76,6 +79,20 @@ fn alter(
     }
     records.push(LoginRecord::User(change.clone()));
     Ok(())
+}
+
+/// A user that loses its last credential by these records takes its tokens along, which would still log in as that user.
+fn orphaned_tokens(logins: &Logins, records: &[LoginRecord]) -> Vec<LoginRecord> {
+    let mut after = logins.clone();
+    records.iter().for_each(|it| after.replay(it));
+    let is_gone = |owner: &Principal| {
+        let is_in = |it: &Logins| {
+            (ScramHash::ALL.into_iter()).any(|hash| it.user(hash, &owner.name).is_some())
+        };
+        owner.kind == "User" && is_in(logins) && !is_in(&after)
+    };
+    let orphans = logins.tokens().filter(|it| is_gone(&it.owner));
+    (orphans.map(|it| LoginRecord::TokenRemoved(it.id.clone()))).collect()
 }
 
 fn bootstrap(
