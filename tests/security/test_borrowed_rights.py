@@ -180,3 +180,14 @@ def test_a_token_of_the_catalog_port_hides_the_password_ends_and_is_good_only_th
 def test_the_token_endpoint_takes_a_password_as_it_is_and_form_encoded(tenants: Tenants):
     secrets = (ANN.secret, quote_plus(ANN.secret), "a%2Bc")
     assert [ask_token(tenants, basic("ann", it))[0] for it in secrets] == [200, 200, 401]
+
+
+def test_the_topic_of_dead_letters_needs_a_right_and_is_described_to_nobody_else(tenants: Tenants):
+    tenants.run(ANN, "produce", "ann.jobs", "job")
+    tenants.run(ANN, "group", "reset-offsets", "ann.d", "--share", "--topic", "ann.jobs", "--to-earliest", "--execute")
+    choose = ("config", "set", "--group", "ann.d", "errors.deadletterqueue.topic.name=dlq.pay")
+    refusal = tenants.run(ANN, *choose, status=None).stderr
+    tenants.run(ADMIN, *choose)
+    tells = lambda login: "does not exist" in tenants.run(login, "group", "describe", "ann.d", "-o", "json").stdout
+    assert [tells(ADMIN), tells(ANN)] == [True, False]
+    assert "needs Write or AlterConfigs" in refusal

@@ -29,6 +29,7 @@ pub(super) const BROKER: i8 = 4;
 pub(super) const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
+const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 
 /// The resource that a request names. A broker has one name: with "1" and "01" for the same one, a small request would
 /// be answered with its configs thousands of times.
@@ -222,8 +223,34 @@ fn check_resource(
             let allowed = level.allows("a subscription to client metrics", needed);
             allowed.map_err(|message| refusal(ErrorCode::InvalidRequest, message))
         }
-        ConfigResource::Broker(_) | ConfigResource::Group(_) => Ok(()),
+        ConfigResource::Group(group) => check_dead_letters(context, group, changes),
+        ConfigResource::Broker(_) => Ok(()),
     }
+}
+
+/// Nodes write dead letters with their own permissions. So whoever chooses their topic needs a permission to change it.
+fn check_dead_letters(
+    context: &Context<'_>,
+    group: &str,
+    changes: &[ConfigChange],
+) -> Result<(), RequestError> {
+    let current =
+        (context.view.image.group_configs(group)).and_then(|it| it.get(DEAD_LETTER_TOPIC));
+    let of_key = changes.iter().filter(|it| it.key == DEAD_LETTER_TOPIC);
+    let names =
+        of_key.filter(|it| !matches!(it.op, ConfigOp::Delete) && it.value.as_ref() != current);
+    for name in names.filter_map(|it| it.value.as_deref()) {
+        let topic = Resource::topic(name.trim());
+        if !topic.name.is_empty() && !context.has(Operation::AlterConfigs, topic) {
+            context.require(Operation::Write, topic).map_err(|code| {
+                let why = format!(
+                    "{DEAD_LETTER_TOPIC} needs Write or AlterConfigs on the topic that it names"
+                );
+                refusal(code, why)
+            })?;
+        }
+    }
+    Ok(())
 }
 
 /// Refuses names that no topic can have. Kafka has another code for the one that is missing.

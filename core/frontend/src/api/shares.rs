@@ -67,6 +67,9 @@ fn describe(
     let (delay_ms, is_read_committed) = (config.delay_ms.unwrap_or(0), config.read_committed);
     // This needs no state, which a leader lacks until a member fetches.
     let refusal = context.view.dead_letter_refusal(&config);
+    let letters = config.dead_letters.as_ref();
+    let sees_letters =
+        letters.is_none_or(|it| context.has(Describe, Resource::topic(it.topic.as_str())));
     let group = Arc::<str>::from(body.group);
     let op = |_: &_, start| Ok(PartitionOp::DescribeShare(Arc::clone(&group), start));
     let max_ranges = (body.max_ranges as usize).min(MAX_RANGES / body.partitions.len().max(1));
@@ -79,7 +82,12 @@ fn describe(
         move |topics| {
             let answers = topics.into_iter().flat_map(|topic| topic.partitions);
             let answers = answers.map(|(_, answer)| answer);
-            let told = |it: &DescribedShare| told(it, max_ranges, delay_ms, refusal.clone());
+            let told = |it: &DescribedShare| {
+                let mut told = told(it, max_ranges, delay_ms, refusal.clone());
+                // The reason would tell whether that topic exists.
+                told.trouble = told.trouble.take().filter(|_| sees_letters);
+                told
+            };
             reply.frame(&if with_details {
                 let details = |it: &PartitionView| details(it, max_ranges, is_read_committed);
                 let both = |it: DescribedShare| {

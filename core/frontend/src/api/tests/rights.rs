@@ -116,8 +116,12 @@ const CHECKED: &[(ApiKey, &str)] = &[
     ),
     // Groups have settings as well (KIP-848).
     (ApiKey::DescribeConfigs, "+DescribeConfigs Group"),
-    (ApiKey::AlterConfigs, "+AlterConfigs Group"),
-    (ApiKey::IncrementalAlterConfigs, "+AlterConfigs Group"),
+    // One of them names the topic of dead letters.
+    (ApiKey::AlterConfigs, "+AlterConfigs Group, +Write Topic"),
+    (
+        ApiKey::IncrementalAlterConfigs,
+        "+AlterConfigs Group, +Write Topic",
+    ),
     (
         ApiKey::ElectLeaders,
         "-ClusterAction Cluster, +Alter Cluster",
