@@ -51,6 +51,7 @@ def run(broker: Broker, *arguments: str) -> str:
 
 
 def words(broker: Broker, *options: str) -> list[str]:
+    options = options or ("--isolation-level", "read_uncommitted")
     printed = run(broker, "consume", "orders", "--from-beginning", "--exit-at-end", "--format", "value", *options)
     return [line.split()[0] for line in printed.splitlines()]
 

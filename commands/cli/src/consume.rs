@@ -10,17 +10,14 @@ use std::time::{Duration, Instant};
 
 use chronik_admin::groups::{ResetTo, TopicSelection};
 use chronik_client::{
-    Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, Isolation, LATEST, Member,
-    Reader, Retry, Standing, Target, is_transient, list_offset_as, now_ms,
+    Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, LATEST, Member, Reader, Retry,
+    Standing, Target, is_transient, list_offset_as, now_ms,
 };
-use chronik_model::batch::{
-    Aborted, BatchError, BatchView, ControlKind, EndTxnMarker, batches, records,
-};
+use chronik_model::batch::{Aborted, BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
 use chronik_model::{IntoBTree, NodeId, Offset, PartitionIndex, TopicName};
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat};
-use crate::output::warn;
 use crate::record_format::write_record;
 use crate::stop;
 use decoding::Decoding;
@@ -70,8 +67,6 @@ fn consume(
         out,
         positions: BTreeMap::new(),
         printed: 0,
-        warns_of_aborts: format == RecordFormat::Json
-            && args.isolation_level != Isolation::ReadCommitted,
         scratch: Decompressor::new(),
         failing: BTreeMap::new(),
         member: args
@@ -100,8 +95,6 @@ struct Consumer<'a> {
     out: &'a mut dyn Write,
     positions: BTreeMap<PartitionIndex, Position>,
     printed: u64,
-    /// JSON is what `produce` reads, and there an aborted record becomes an ordinary one. False once that is said.
-    warns_of_aborts: bool,
     scratch: Decompressor,
     /// Attempts since a partition was last read as it should be: others that go on do not excuse it.
     failing: BTreeMap<PartitionIndex, Retry>,
@@ -370,7 +363,6 @@ impl Consumer<'_> {
     ) -> ClientResult<Offset> {
         let behind = batch.header().next_offset();
         if batch.header().is_control() {
-            self.warn_of_abort(index, batch);
             return Ok(behind);
         }
         let unreadable = unreadable(&self.args.topic, index, position.next);
@@ -401,20 +393,6 @@ impl Consumer<'_> {
             }
         }
         Ok(behind)
-    }
-
-    fn warn_of_abort(&mut self, index: PartitionIndex, batch: &BatchView<'_>) {
-        let is_abort =
-            || EndTxnMarker::of_batch(batch).is_some_and(|it| it.kind == ControlKind::Abort);
-        if self.warns_of_aborts && self.printed > 0 && is_abort() {
-            self.warns_of_aborts = false;
-            warn(&format!(
-                "{} [{}] has an aborted transaction before offset {}, whose records are printed like any other. To leave them out, add --isolation-level read_committed",
-                self.args.topic,
-                index.0,
-                batch.header().base_offset()
-            ));
-        }
     }
 
     /// An offset given by the person is wrong; one reached by reading was deleted by retention,

@@ -51,7 +51,7 @@ pub struct ConsumeArgs {
     #[arg(short, long)]
     pub exit_at_end: bool,
     /// Which records of transactions are printed.
-    #[arg(long, value_enum, default_value_t)]
+    #[arg(long, value_enum, default_value = "read_committed")]
     pub isolation_level: Isolation,
     /// How a record is printed; `-o json` implies `json`.
     #[arg(short, long, value_enum, default_value_t)]
