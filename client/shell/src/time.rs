@@ -49,23 +49,23 @@ pub fn parse_ago_ms(text: &str) -> Result<i64, String> {
 }
 
 /// The milliseconds since 1970 that a time stands for: one that [`calendar::span`] reads, `@MILLISECONDS`, or how long ago,
-/// with or without a minus.
+/// with or without a minus. A bare number far from the present is more likely an age or a slip, and is refused.
 pub fn parse_when(text: &str) -> Result<RangeInclusive<i64>, String> {
-    when(text, now_ms())
+    let span = when(text, now_ms())?;
+    match text.parse::<i64>().is_ok() && !PRESENT_S.contains(&(span.start() / 1_000)) {
+        true => Err(no_time(text)),
+        false => Ok(span),
+    }
 }
 
 /// The first of them.
-pub fn parse_timestamp_ms(text: &str) -> Result<i64, String> {
+pub fn parse_time_ms(text: &str) -> Result<i64, String> {
     parse_when(text).map(|it| *it.start())
 }
 
-/// The same where a bare number is more likely an age or a slip than a moment far from the present.
-pub fn parse_time_ms(text: &str) -> Result<i64, String> {
-    let ms = parse_timestamp_ms(text)?;
-    match text.parse::<i64>().is_ok() && !PRESENT_S.contains(&(ms / 1_000)) {
-        true => Err(no_time(text)),
-        false => Ok(ms),
-    }
+/// The same for an option that asks for milliseconds, and so takes any number of them.
+pub fn parse_timestamp_ms(text: &str) -> Result<i64, String> {
+    when(text, now_ms()).map(|it| *it.start())
 }
 
 /// The milliseconds of a duration with units that is not negative.
@@ -287,7 +287,7 @@ mod tests {
         check("-1|-30|20261224|20261224100000|26-12-24T10:00:00", None);
         check("20269999", Some(20_269_999 - NOW_MS));
         check("@20261224", Some(20_261_224 - NOW_MS));
-        assert!(parse_time_ms("17980704000000").is_err());
+        assert!(parse_time_ms("17980704000000").is_err() && parse_when("30").is_err());
         assert!(parse_time_ms("20261224").is_err() && parse_time_ms("@5") == Ok(5));
     }
 
