@@ -43,7 +43,7 @@ pub use group::share::api::{
     Intention, ShareDescription, ShareGroupRequest, ShareGroupResponse, ShareHeartbeat,
     ShareMemberDescription, SharePosition, ShareStart, StateAction, StateOrder,
 };
-pub use group::status::{CommittedOffset, GroupStatus, StoredOffset};
+pub use group::status::{Assigned, CommittedOffset, GroupStatus, StoredOffset};
 pub use group::streams::{StreamsHeartbeat, StreamsRequest, StreamsResponse};
 pub use machine::{Appends, Coordinator};
 pub use outcome::{Outcome, Record, Waiter};

@@ -171,6 +171,14 @@ groups:
           summary: "{{ $labels.group }} is {{ $value | humanizeDuration }} behind in {{ $labels.topic }}"
           description: Add consumers, or delete the group if it is not used any more.
 
+      - alert: ChronikGroupLagUnknown
+        expr: max by (job, group, topic) (chronik_group_topic_lag_unknown_partitions) > 0
+        for: 20m
+        labels: {severity: warning}
+        annotations:
+          summary: "The lag of {{ $labels.group }} is unknown in {{ $value }} partitions of {{ $labels.topic }}"
+          description: A member has never committed there, or the leader does not answer. `chronik group describe` shows which.
+
       # A cluster without tables or mirrors has none of their series, and counts as 0.
       - alert: ChronikTableNotWritten
         expr: (max by (job, topic) (chronik_table_state{state=~"stopped|waiting"}) or on () vector(0)) > 0

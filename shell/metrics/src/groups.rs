@@ -19,7 +19,7 @@ pub struct GroupSample {
     pub group_type: &'static str,
     /// Number of members.
     pub members: u64,
-    /// What it committed, by topic and partition; only partitions that exist.
+    /// What it has committed or is assigned, by topic and partition; only partitions that exist.
     pub offsets: Vec<GroupOffset>,
 }
 
@@ -30,9 +30,9 @@ pub struct GroupOffset {
     pub topic: Arc<str>,
     /// Partition.
     pub partition: i32,
-    /// Next offset to consume; the start offset of a share group.
-    pub offset: i64,
-    /// `None` if this node has no replica of the partition, and no leader has told it.
+    /// Next offset to consume; the start offset of a share group. `None` until the group commits there.
+    pub offset: Option<i64>,
+    /// `None` if no replica has told it, and in a partition with records before the group commits there.
     pub lag: Option<GroupLag>,
     /// Of a share group. Boxed, because most offsets are of other groups.
     pub share: Option<Box<ShareSummary>>,
@@ -72,9 +72,11 @@ pub(super) struct Groups(Vec<GroupSample>);
 /// All partitions of one topic.
 #[derive(Debug, Default)]
 struct TopicSum {
-    offset: i64,
-    /// The time is that of the partition that is furthest behind.
-    lag: Option<GroupLag>,
+    offset: Option<i64>,
+    /// Of the partitions whose lag is known. The time is that of the one that is furthest behind.
+    lag: GroupLag,
+    /// The other partitions.
+    unknown: u64,
     /// The counts are sums, and the time of the last loss is the latest.
     share: Option<ShareSummary>,
 }
@@ -101,11 +103,21 @@ impl Groups {
     }
 
     pub(super) fn topic_lag_records(&self, out: &mut Series<'_>) {
-        self.put_topics(out, |sum| Some(sum.lag?.records.into()));
+        // The rest would look like a small lag.
+        self.put_topics(out, |sum| {
+            (sum.unknown == 0).then(|| sum.lag.records.into())
+        });
     }
 
     pub(super) fn topic_lag_seconds(&self, out: &mut Series<'_>) {
-        self.put_topics(out, |sum| Some(seconds(sum.lag?.ms).into()));
+        // It is a minimum in any case, but 0 would say that nothing is unread.
+        self.put_topics(out, |sum| {
+            (sum.unknown == 0 || sum.lag.ms > 0).then(|| seconds(sum.lag.ms).into())
+        });
+    }
+
+    pub(super) fn topic_lag_unknown(&self, out: &mut Series<'_>) {
+        self.put_topics(out, |sum| Some(sum.unknown.into()));
     }
 
     pub(super) fn topic_waiting(&self, out: &mut Series<'_>) {
@@ -125,7 +137,7 @@ impl Groups {
     }
 
     pub(super) fn topic_offsets(&self, out: &mut Series<'_>) {
-        self.put_topics(out, |sum| Some(sum.offset.into()));
+        self.put_topics(out, |sum| Some(sum.offset?.into()));
     }
 
     pub(super) fn lag_records(&self, out: &mut Series<'_>) {
@@ -137,7 +149,7 @@ impl Groups {
     }
 
     pub(super) fn offsets(&self, out: &mut Series<'_>) {
-        self.put_partitions(out, |one| Some(one.offset.into()));
+        self.put_partitions(out, |one| Some(one.offset?.into()));
     }
 
     fn put_topics(&self, out: &mut Series<'_>, value: fn(&TopicSum) -> Option<Number>) {
@@ -166,12 +178,13 @@ impl TopicSum {
     fn of(offsets: &[GroupOffset]) -> Self {
         let mut sum = Self::default();
         for one in offsets {
-            sum.offset = sum.offset.saturating_add(one.offset);
-            if let Some(lag) = one.lag {
-                let all = sum.lag.get_or_insert_default();
-                all.records = all.records.saturating_add(lag.records);
-                all.ms = all.ms.max(lag.ms);
+            if let Some(offset) = one.offset {
+                sum.offset = Some(sum.offset.unwrap_or(0).saturating_add(offset));
             }
+            let lag = one.lag.unwrap_or_default();
+            sum.lag.records = sum.lag.records.saturating_add(lag.records);
+            sum.lag.ms = sum.lag.ms.max(lag.ms);
+            sum.unknown += u64::from(one.lag.is_none());
             if let Some(share) = &one.share {
                 let all = sum.share.get_or_insert_default();
                 all.waiting = all.waiting.saturating_add(share.waiting);

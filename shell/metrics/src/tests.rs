@@ -39,7 +39,7 @@ impl GroupStats for TwoGroups {
         let offset = |topic: &str, partition, offset, lag_records, lag_ms| GroupOffset {
             topic: topic.into(),
             partition,
-            offset,
+            offset: Some(offset),
             lag: Some(GroupLag {
                 since_ms: None,
                 records: lag_records,

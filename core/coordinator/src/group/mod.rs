@@ -58,6 +58,11 @@ pub(crate) trait Group: OffsetRules + Any + Debug + Send + Sync {
     /// Number of members.
     fn member_count(&self) -> usize;
 
+    /// The partitions that its members read, if it commits offsets for partitions that it is assigned.
+    fn assigned(&self) -> status::Assigned {
+        status::Assigned::default()
+    }
+
     /// About what its members take in memory, with their subscriptions, assignments and timers.
     fn member_bytes(&self) -> usize;
 

@@ -20,6 +20,17 @@ pub struct GroupStatus {
     pub members: usize,
     /// What is committed, by topic and partition.
     pub offsets: Vec<CommittedOffset>,
+    /// What its members read, whether they have committed there or not.
+    pub assigned: Assigned,
+}
+
+/// Partitions as the protocol of a group names them. They may be gone, or be named twice.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Assigned {
+    /// Of a classic group.
+    pub by_name: Vec<(String, Vec<i32>)>,
+    /// Of a consumer group.
+    pub by_id: Vec<(TopicId, i32)>,
 }
 
 /// A committed offset.
@@ -88,6 +99,7 @@ impl GroupCoordinator {
             group_type: group.type_name(),
             members: group.member_count(),
             offsets: self.committed(group_id),
+            assigned: group.assigned(),
         })
     }
 

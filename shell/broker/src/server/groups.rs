@@ -4,11 +4,11 @@
 //! Each node shows the lag of the share-partitions whose state it coordinates. It knows their start
 //! offsets, for which the group's coordinator would have to poll.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_metrics::{GroupLag, GroupOffset, GroupSample, GroupStats, Reach};
-use chronik_model::{IntoBTree, PartitionIndex, TopicId, TopicPartition};
+use chronik_model::{IntoBTree, Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_node::{
     ClusterView, CommittedOffset, GroupCursor, GroupStatus, Shard, ShareCursor, ShareStatus,
 };
@@ -47,13 +47,16 @@ impl GroupStats for Groups {
         let committed = committed.filter_map(|it| Some((partition_of(&view, it)?, it.offset)));
         let started = shares.iter().filter(|it| it.start_offset.is_some());
         let starts = started.map(|it| (it.partition, it.summary.first_unfinished));
-        let positions = committed.chain(starts).into_btree();
+        let uncommitted = Vec::from_iter(groups.iter().map(|it| uncommitted(&view, it)));
+        let whole = uncommitted.iter().flatten().map(|it| (*it, Offset(0)));
+        let positions = committed.chain(starts).chain(whole).into_btree();
         let logs = Logs {
             view: &view,
             ahead: self.lags.ahead_of(&view, &positions, reach),
             now_ms: self.hub.clock.now().wall_ms,
         };
-        let samples = groups.into_iter().map(|group| logs.sample(group));
+        let samples =
+            (groups.into_iter().zip(&uncommitted)).map(|(group, more)| logs.sample(group, more));
         logs.with_shares(samples.collect(), shares)
     }
 }
@@ -78,7 +81,7 @@ impl Groups {
 }
 
 impl Logs<'_> {
-    fn sample(&self, group: GroupStatus) -> GroupSample {
+    fn sample(&self, group: GroupStatus, uncommitted: &BTreeSet<TopicPartition>) -> GroupSample {
         let offsets = group.offsets.into_iter().filter_map(|committed| {
             Some(GroupOffset {
                 lag: (self.ahead)
@@ -87,11 +90,34 @@ impl Logs<'_> {
                 share: None,
                 topic: committed.topic,
                 partition: committed.partition,
-                offset: committed.offset.0,
+                offset: Some(committed.offset.0),
             })
         });
+        let mut offsets = Vec::from_iter(offsets);
+        offsets.extend(uncommitted.iter().filter_map(|partition| {
+            // Where the group begins is up to its members, so its lag is known only in an empty log.
+            let ahead = self.ahead.get(&(*partition, Offset(0)));
+            Some(GroupOffset {
+                topic: self
+                    .view
+                    .image
+                    .topic(partition.topic_id)?
+                    .name
+                    .as_str()
+                    .into(),
+                partition: partition.partition.0,
+                offset: None,
+                lag: ahead
+                    .filter(|it| it.records == 0)
+                    .map(|_| GroupLag::default()),
+                share: None,
+            })
+        }));
+        if !uncommitted.is_empty() {
+            offsets.sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+        }
         GroupSample {
-            offsets: offsets.collect(),
+            offsets,
             group: group.group_id,
             state: Some(group.state),
             group_type: group.group_type,
@@ -141,7 +167,7 @@ impl Logs<'_> {
         Some(GroupOffset {
             topic: topic.name.as_str().into(),
             partition: partition.partition.0,
-            offset: start.0,
+            offset: Some(start.0),
             lag: self.share_lag(share, delay_ms),
             share: Some(Box::new(share.summary)),
         })
@@ -168,6 +194,30 @@ impl Logs<'_> {
             since_ms,
         }
     }
+}
+
+/// The partitions that exist and are assigned to a group, and in which it has committed nothing.
+fn uncommitted(view: &ClusterView, group: &GroupStatus) -> BTreeSet<TopicPartition> {
+    let mut assigned = group.assigned.by_id.clone();
+    for (name, indexes) in &group.assigned.by_name {
+        if let Some(topic) = view.image.topic_by_name(name) {
+            assigned.extend(indexes.iter().map(|it| (topic.id, *it)));
+        }
+    }
+    let partitions = assigned
+        .into_iter()
+        .map(|(topic_id, index)| TopicPartition {
+            topic_id,
+            partition: PartitionIndex(index),
+        });
+    let mut left: BTreeSet<_> =
+        (partitions.filter(|it| view.image.partition(*it).is_some())).into_btree();
+    if !left.is_empty() {
+        for committed in group.offsets.iter().filter_map(|it| partition_of(view, it)) {
+            left.remove(&committed);
+        }
+    }
+    left
 }
 
 /// The partition of a committed offset, if it still exists.

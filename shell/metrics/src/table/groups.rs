@@ -5,7 +5,7 @@ use crate::family::{Family, gauges};
 pub(super) const GROUPS: &[Family] = &[
     gauges(
         "chronik_group_topic_lag_records",
-        "Lag of a group in a topic, in records",
+        "Lag of a group in a topic, in records. Absent while that of a partition is unknown",
         &["group", "topic"],
         |s, out| s.groups.topic_lag_records(out),
     ),
@@ -14,6 +14,12 @@ pub(super) const GROUPS: &[Family] = &[
         "Lag as time: the minimum age of the next unread record, in the partition that is furthest behind",
         &["group", "topic"],
         |s, out| s.groups.topic_lag_seconds(out),
+    ),
+    gauges(
+        "chronik_group_topic_lag_unknown_partitions",
+        "Partitions whose lag is unknown: their leader has not answered, or they have records and a member but no committed offset",
+        &["group", "topic"],
+        |s, out| s.groups.topic_lag_unknown(out),
     ),
     gauges(
         "chronik_group_topic_waiting_records",

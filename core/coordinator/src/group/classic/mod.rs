@@ -34,6 +34,8 @@ pub(crate) use timers::ClassicTimer;
 
 use super::usage::member_bytes;
 use crate::group::classic::record::GroupMetadataValue;
+use crate::group::consumer::embedded::read_assignment;
+use crate::group::status::Assigned;
 use crate::group::{ClassicApi, CoordinatorRecord, Group, GroupTimer, Step, Timers};
 use rebalance::InitialWait;
 
@@ -89,6 +91,15 @@ impl Group for ClassicGroup {
 
     fn protocol_type(&self) -> Option<&str> {
         self.protocol_type.as_deref()
+    }
+
+    fn assigned(&self) -> Assigned {
+        let members = self.members.values().filter(|_| self.is_of_consumers());
+        let assignments = members.filter_map(|it| read_assignment(&it.assignment).ok());
+        Assigned {
+            by_name: assignments.flat_map(|it| it.partitions).collect(),
+            by_id: Vec::new(),
+        }
     }
 
     fn member_count(&self) -> usize {

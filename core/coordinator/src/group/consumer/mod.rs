@@ -14,7 +14,7 @@ mod assignment;
 mod assignor;
 mod classic_member;
 mod describe;
-mod embedded;
+pub(crate) mod embedded;
 mod group;
 mod heartbeat;
 mod invariants;
@@ -39,6 +39,7 @@ use record::{ConsumerChange, ConsumerRecord};
 
 use super::epochs::Target;
 use super::response::Refusal;
+use super::status::Assigned;
 use super::usage::{member_bytes, subscription_bytes};
 use super::{ClassicApi, CoordinatorRecord, Group, GroupTimer, Step, Timers};
 
@@ -69,6 +70,16 @@ impl Group for ConsumerGroup {
 
     fn protocol_type(&self) -> Option<&str> {
         Some(embedded::PROTOCOL_TYPE)
+    }
+
+    fn assigned(&self) -> Assigned {
+        let mut assigned = Assigned::default();
+        for (topic_id, owned) in self.members.values().flat_map(|it| &it.current.assigned) {
+            assigned
+                .by_id
+                .extend(owned.keys().map(|it| (*topic_id, *it)));
+        }
+        assigned
     }
 
     fn member_count(&self) -> usize {
