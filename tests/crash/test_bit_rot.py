@@ -22,6 +22,7 @@ from support.deadline import Deadline
 from support.harness import server_binary
 from support.producing import deliver, new_producer
 from support.reading import Entry, consumer
+from support.statuses import get
 
 pytestmark = pytest.mark.chronik_only
 
@@ -295,6 +296,7 @@ def test_a_segment_that_is_shorter_than_promised_takes_its_partition_offline(sto
     assert segment.name in filled.broker.stderr(), filled.broker.tail()
     assert_others_are_whole(filled)
     assert all(produce_once(filled, partition) is None for partition in others())
+    assert get(filled.broker, "/healthz")[1]["reasons"] == [f"logs that have failed on this node: {TOPIC}-{ROTTEN}"]
     # Nobody takes the other partitions for all there are.
     words = ["consume", TOPIC, "--from-beginning", "--exit-at-end", "--timeout", "2s", "-X", filled.broker.bootstrap]
     read = subprocess.run([server_binary(), *words], capture_output=True, timeout=READ_DEADLINE_S, check=False)

@@ -10,6 +10,8 @@ use super::Shard;
 
 /// A member of the ISR that lacks records for this long is not counted on. The ISR keeps it for `replica.lag.time.max.ms`.
 const STALLED: Duration = Duration::from_secs(2);
+/// Failed logs that a report names.
+const MOST_FAILED: usize = 10;
 
 impl Shard {
     /// Adds this shard's disk, logs, followers and hanging transactions to the report.
@@ -27,6 +29,9 @@ impl Shard {
         for (_, slot) in self.replicas.held() {
             let log = self.replicas.held_log(slot);
             report.failed_logs += u64::from(log.failed.is_some());
+            if log.failed.is_some() && report.first_failed_logs.len() < MOST_FAILED {
+                report.first_failed_logs.push(log.partition);
+            }
             let Some(led) = self.replicas.partition_of(slot) else {
                 continue;
             };

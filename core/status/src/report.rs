@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_model::Mono;
+use chronik_model::{Mono, TopicPartition};
 use serde::{Deserialize, Serialize};
 
 use crate::hanging::HangingTransaction;
@@ -137,6 +137,9 @@ pub struct ShardsReport {
     pub resigned: u64,
     /// Logs that can not be read or written.
     pub failed_logs: u64,
+    /// The first of them. Only the node itself knows them.
+    #[serde(skip)]
+    pub first_failed_logs: Vec<TopicPartition>,
     /// Logs that compaction has given up until the next start, because it can not read them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub uncleanable_logs: u64,

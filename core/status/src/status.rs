@@ -357,7 +357,8 @@ pub struct Partitions {
 impl Partitions {
     const NAMED: usize = 3;
 
-    pub(crate) fn of(names: impl IntoIterator<Item = impl ToString>) -> Option<Self> {
+    /// `None` without any.
+    pub fn of(names: impl IntoIterator<Item = impl ToString>) -> Option<Self> {
         let mut names = names.into_iter();
         let first = names.by_ref().take(Self::NAMED);
         let first: Vec<String> = first.map(|name| name.to_string()).collect();

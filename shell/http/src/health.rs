@@ -40,6 +40,9 @@ pub trait Statuses: Debug + Send + Sync {
 
     /// Facts for people, as one JSON object.
     fn detail(&self, status: &ClusterStatus) -> Value;
+
+    /// Sentences about partitions that can not be read or written, although the node may serve others.
+    fn offline_partitions(&self, status: &ClusterStatus) -> Vec<String>;
 }
 
 /// The service for scrapers and probes.
@@ -95,7 +98,7 @@ impl Service for Health {
                 let accepted: Vec<&str> = accepted.map(|it| it.1).collect();
                 Begun::InParts(Box::pin(self.metrics(Form::wanted(&accepted.join(",")))))
             }
-            "/livez" => Begun::Answered(verdict(&[], None)),
+            "/livez" => Begun::Answered(json(200, &verdict(&[]))),
             "/readyz" | "/healthz" => {
                 let mut names = head.query.split('&').map(|it| it.split('=').next());
                 let caught_up = names.any(|name| name == Some("caught_up"));
@@ -146,7 +149,16 @@ impl Health {
             ready = own(&*self.status(Want::Everything).await).in_sync();
         }
         let reasons: Vec<&str> = ready.blocked_by.iter().map(|it| &*it.message).collect();
-        verdict(&reasons, in_detail.then(|| self.statuses.detail(&status)))
+        let mut body = verdict(&reasons);
+        if in_detail {
+            body["detail"] = self.statuses.detail(&status);
+            let offline = self.statuses.offline_partitions(&status);
+            // The code stays 200, or a probe would take the other partitions away too.
+            if reasons.is_empty() && !offline.is_empty() {
+                (body["status"], body["reasons"]) = (json!("degraded"), json!(offline));
+            }
+        }
+        json(if reasons.is_empty() { 200 } else { 503 }, &body)
     }
 
     /// The whole status, or with a question its verdict: 200 for yes, 503 for no.
@@ -178,17 +190,13 @@ fn question(query: &str, own: i32) -> Option<Question> {
     }
 }
 
-/// 200, or 503 with reasons.
-fn verdict(reasons: &[&str], detail: Option<Value>) -> Response {
-    let (code, status) = match reasons {
-        [] => (200, "ok"),
-        _ => (503, "unavailable"),
+fn verdict(reasons: &[&str]) -> Value {
+    let status = if reasons.is_empty() {
+        "ok"
+    } else {
+        "unavailable"
     };
-    let mut body = json!({ "status": status, "reasons": reasons });
-    if let Some(detail) = detail {
-        body["detail"] = detail;
-    }
-    json(code, &body)
+    json!({ "status": status, "reasons": reasons })
 }
 
 fn json(status: u16, body: &Value) -> Response {

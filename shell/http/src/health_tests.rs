@@ -54,6 +54,10 @@ impl Statuses for Alone {
     fn detail(&self, status: &ClusterStatus) -> Value {
         json!({ "node_id": status.answered_by })
     }
+
+    fn offline_partitions(&self, _status: &ClusterStatus) -> Vec<String> {
+        Vec::new()
+    }
 }
 
 fn server(statuses: Alone) -> SocketAddr {

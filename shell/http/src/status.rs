@@ -4,11 +4,11 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_model::NodeId;
+use chronik_model::{NodeId, TopicPartition};
 use chronik_node::{Identity, PartitionAnswer, Ticket};
 use chronik_runtime::spawn;
 use chronik_runtime::sync::lock;
-use chronik_status::{ClusterStatus, Layout, Note, Survey, Want, Wish};
+use chronik_status::{ClusterStatus, Layout, Note, Partitions, Survey, Want, Wish};
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
 
@@ -93,6 +93,29 @@ impl Statuses for StatusService {
             "controller": status.quorum.leader,
             "term": status.quorum.term,
         })
+    }
+
+    fn offline_partitions(&self, status: &ClusterStatus) -> Vec<String> {
+        let Some(view) = self.node.view() else {
+            return Vec::new();
+        };
+        let name = |it: &TopicPartition| {
+            let topic = view.image.topic(it.topic_id)?;
+            Some(format!("{}-{}", topic.name, it.partition.0))
+        };
+        let all = (view.image.topics()).flat_map(|it| it.identities().zip(&it.partitions));
+        let leaderless = all.filter(|it| it.1.leader.is_none());
+        let leaderless = Partitions::of(leaderless.filter_map(|it| name(&it.0)));
+        let failed = status.own_report().and_then(|report| {
+            let named = Partitions::of(report.shards.first_failed_logs.iter().filter_map(name))?;
+            let count = report.shards.failed_logs;
+            Some(Partitions { count, ..named })
+        });
+        let reasons = [
+            leaderless.map(|it| format!("partitions without a leader: {it}")),
+            failed.map(|it| format!("logs that have failed on this node: {it}")),
+        ];
+        reasons.into_iter().flatten().collect()
     }
 }
 
