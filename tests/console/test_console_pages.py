@@ -125,7 +125,7 @@ def test_a_topic_from_its_creation_to_its_end(server: ChronikBroker, visit):
     # Another value needs another preview.
     person.fill(Value=str(30 * DAY_MS))
     person.click("Preview")
-    person.sees("deletes nothing now", person.dialog)
+    person.sees("deletes no record sooner", person.dialog)
     person.click("Apply")
     person.sees("30 days", person.page.get_by_role("table", name="Settings"))
     person.follow("History")

@@ -159,7 +159,7 @@ class TestEachSize:
             f"config get --topic {WIDE}",
             # This one changes the settings of every partition.
             "config set --broker-default log.retention.ms=864000000",
-            "config delete --broker-default log.retention.ms",
+            "config delete --broker-default log.retention.ms --yes",
             "config history",
             "schema get new-value",
             "schema config new-value --set FULL",

@@ -68,7 +68,7 @@ class Lab:
         """`config set` for one broker, or for all."""
         whose = ["--broker", broker] if broker else ["--broker-default"]
         self.changed.setdefault(broker, set()).update(values)
-        config(self.node, "set", *whose, *(f"{key}={value}" for key, value in values.items()))
+        config(self.node, "set", "--yes", *whose, *(f"{key}={value}" for key, value in values.items()))
 
     def turns(self, key: str, value: object, observe: Callable[[], object], before: object, after: object) -> None:
         """`observe` gives another result as soon as the change is answered."""

@@ -1,9 +1,8 @@
-"""The dry run, the question on a terminal, the history, the revert, and what a start says of its file."""
+"""The dry run, the guard on a terminal, the history, the revert, and what a start says of its file."""
 
 import os
 import pty
 import select
-import shlex
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -87,7 +86,7 @@ def test_retention_deletes_what_the_dry_run_said(lab: Lab, configs: dict, assign
     assert (said["complete"], said["partitions"], said["effect"]["deleted_records"]) == (True, 1, records)
     assert config(lab.node, "history") == history and stored(lab, topic) == (0, size)
 
-    config(lab.node, "set", *whose, assignment)
+    config(lab.node, "set", *whose, assignment, "--yes")
     expected = (records, size - said["effect"]["deleted_bytes"])
     wait_until(f"log start and size {expected}", EFFECT_S, lambda: stored(lab, topic) == expected)
     # A later check finds nothing more.
@@ -101,12 +100,15 @@ def test_a_dry_run_speaks_to_people(lab: Lab):
     topic = lab.topic(SEGMENTS)
     fill(lab, topic)
     dry_run = lambda *words: run(lab.node, "config", "set", *words, "--dry-run")
-    first, second, last = dry_run("--topic", topic, f"retention.ms={4 * HOUR_MS}").stdout.splitlines()
+    first, second, third, last = dry_run("--topic", topic, f"retention.ms={4 * HOUR_MS}").stdout.splitlines()
     assert first == "retention.ms  604800000 -> 14400000 (7 days -> 4 hours), takes effect at the next retention check"
     assert second.startswith("  deletes 4.0 kB (12 records) in 1 of 1 partition within 20 ms; the newest is of 2")
+    assert third.startswith(
+        f"  the 27 records of {topic} expire after 4 hours instead of 7 days, the last in 3.5 hours"
+    )
     assert last == "nothing was changed"
     assert "compacts 9.0 kB in 1 of 1 partition" in dry_run("--topic", topic, "cleanup.policy=compact").stdout
-    assert "deletes nothing now" in dry_run("--topic", topic, "retention.ms=-1").stdout
+    assert "deletes no record sooner" in dry_run("--topic", topic, "retention.ms=-1").stdout
     assert "1 -> 3, takes effect for new topics" in dry_run("--broker-default", "num.partitions=3").stdout
     for words, why in [
         (("--topic", topic, "retention.ms=soon"), "Not a number"),
@@ -124,7 +126,7 @@ def test_a_dry_run_names_the_groups_that_have_not_read_what_goes(lab: Lab):
     topic, at = lab.topic(SEGMENTS), lab.node.bootstrap
     fill(lab, topic)
     change = ["config", "set", "--topic", topic, f"retention.ms={HOUR_MS}", "--dry-run"]
-    deleted = json_of(at, *change)["effect"]["deleted_records"]
+    deleted = json_of(at, *change)["expiring_records"]
     for group, offset, *more in [("slow", 1), ("quick", deleted), ("queue", 0, "--share")]:
         json_of(at, "group", "reset-offsets", group, "--topic", topic, "--to-offset", offset, *more, "--execute")
     forecast = json_of(at, *change)
@@ -164,29 +166,15 @@ def on_terminal(command: list[str], answer: bytes, *, by_ssh: bool = False) -> t
         os.close(terminal)
 
 
-def test_only_a_person_is_asked_and_only_before_records_are_deleted(lab: Lab):
+def test_a_terminal_is_no_yes(lab: Lab):
     topic = lab.topic(SEGMENTS)
     fill(lab, topic)
-    setting = [str(server_binary()), "config", "set", "--topic", topic, "--brokers", lab.node.bootstrap]
-    keeping = lambda hours: [*setting, f"retention.ms={hours * HOUR_MS}"]
-    start_moves_to = lambda start: wait_until("retention", EFFECT_S, lambda: lab.start_of(topic) == start)
-
-    assert on_terminal(keeping(24), b"n\n") == (0, SAID_TO_SCRIPTS)
-    status, shown = on_terminal(keeping(7), b"\n")
-    assert status == 3 and "(6 records)" in shown and shown.endswith("nothing was changed\n")
-    assert config(lab.node, "get", "--topic", topic, "retention.ms")[0]["value"] == str(24 * HOUR_MS)
-    status, shown = on_terminal(keeping(7), b"y\n")
-    assert status == 0 and shown.endswith(SAID_TO_SCRIPTS)
-    start_moves_to(6)
-    assert on_terminal([*keeping(5), "--yes"], b"n\n") == (0, SAID_TO_SCRIPTS)
-    start_moves_to(12)
-    # A script that somebody has started on a terminal.
-    assert on_terminal(["sh", "-c", f"{shlex.join(keeping(3))}; exit $?"], b"n\n") == (0, SAID_TO_SCRIPTS)
-    start_moves_to(18)
-    assert on_terminal(keeping(1), b"n\n", by_ssh=True) == (0, SAID_TO_SCRIPTS)
-    piped = run(lab.node, "config", "set", "--topic", topic, "retention.ms=1")
-    assert (piped.returncode, piped.stdout, piped.stderr) == (0, SAID_TO_SCRIPTS, "")
-    start_moves_to(27)
+    setting = [str(server_binary()), "config", "set", "--topic", topic, "-X", lab.node.bootstrap, "retention.ms=7h"]
+    for by_ssh in (False, True):
+        status, shown = on_terminal(setting, b"y\n", by_ssh=by_ssh)
+        assert status == 3 and shown.endswith("add --yes\n"), shown
+    assert on_terminal([*setting, "--yes"], b"n\n") == (0, SAID_TO_SCRIPTS)
+    wait_until("retention", EFFECT_S, lambda: lab.start_of(topic) == 6)
 
 
 def test_a_person_in_a_pid_namespace_is_asked_and_a_script_is_not(lab: Lab):
@@ -194,12 +182,15 @@ def test_a_person_in_a_pid_namespace_is_asked_and_a_script_is_not(lab: Lab):
     fill(lab, topic)
     inside = [require_tool("unshare"), *(["--map-root-user"] if os.geteuid() else []), "--pid", "--fork"]
     as_job = [sys.executable, "-c", "import os, sys; os.setpgid(0, 0); os.execv(sys.argv[1], sys.argv[1:])"]
-    setting = [str(server_binary()), "config", "set", "--topic", topic, "-X", lab.node.bootstrap, "retention.ms=1"]
+    deleting = [str(server_binary()), "topic", "delete-records", topic, "--before=1", "-X", lab.node.bootstrap]
 
     # The session began outside of the namespace. For the script, so did the process group.
-    status, shown = on_terminal([*inside, *as_job, *setting], b"n\n")
+    status, shown = on_terminal([*inside, *as_job, *deleting], b"n\n")
     assert status == 3 and shown.endswith("nothing was changed\n"), shown
-    assert on_terminal([*inside, *setting], b"n\n") == (0, SAID_TO_SCRIPTS)
+    assert on_terminal([*inside, *deleting], b"n\n")[0] == 0
+    # Neither is a command that leads its session, nor a script that somebody has started on a terminal.
+    assert on_terminal(deleting, b"n\n", by_ssh=True)[0] == 0
+    assert on_terminal(["sh", "-c", '"$@"; exit $?', "sh", *deleting], b"n\n")[0] == 0
 
 
 @pytest.mark.gate
@@ -306,7 +297,7 @@ def ask_a_cluster(lab: Lab) -> None:
     assert said["effect"]["deleted_records"] == 12 * (3 - len(said["not_answered"]))
     said = config(two, *shorter, "--dry-run")
     assert (said["complete"], said["effect"]["deleting_partitions"], said["effect"]["deleted_records"]) == (True, 3, 36)
-    config(two, *shorter)
+    config(two, *shorter, "--yes")
     expected = [(12, (size - said["effect"]["deleted_bytes"]) // 3)] * 3
     wait_until(f"log starts and sizes {expected}", EFFECT_S, lambda: sizes() == expected)
 
@@ -314,9 +305,9 @@ def ask_a_cluster(lab: Lab) -> None:
     assert not config(one, "set", "--broker", str(two.node_id), "log.retention.ms=1", "--dry-run")["complete"]
     # Only another leader than the one that is asked has a shorter default than the topic's value.
     config(one, "set", "--topic", topic, f"retention.ms={4 * HOUR_MS}")
-    config(two, "set", "--broker", str(two.node_id), "log.retention.ms=1")
+    config(two, "set", "--broker", str(two.node_id), "log.retention.ms=1", "--yes")
     said = config(one, "delete", "--topic", topic, "retention.ms", "--dry-run")
-    assert (said["complete"], said["effect"]["deleting_partitions"]) == (True, 1)
+    assert (said["complete"], said["effect"]["deleting_partitions"], said["loses_records"]) == (True, 1, True)
     config(two, "delete", "--broker", str(two.node_id), "log.retention.ms")
 
     # A revert that is asked of another node than the controller keeps its condition.

@@ -133,7 +133,7 @@ def test_an_empty_group_is_reset_described_and_deleted(servers: Cluster, topic: 
     reset = lambda *words, status=0: run(queue, "group", "reset-offsets", queue.group, *words, status=status)
     reset("--topic", topic, "--to-offset", 4, "--share", "--execute")
     listed = {"group": queue.group, "type": "share", "protocol": "share", "state": "Empty", "lag": 2 * (10 - 4)}
-    assert listed in ask(queue, "group", "list")
+    assert listed | {"deleted_unread": 0} in ask(queue, "group", "list")
     reset("--all-topics", "--to-latest")
     reset("--topic", f"{topic}:1", "--shift-by", 3, "--execute")
     (group,) = ask(queue, "group", "describe", queue.group)

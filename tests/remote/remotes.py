@@ -90,8 +90,8 @@ def wait_no_trouble(bootstrap: str) -> None:
 
 
 def configure(bootstrap: str, *arguments: str) -> None:
-    """`config set`."""
-    output_of(bootstrap, "config", "set", *arguments)
+    """`config set`, also if records go by it."""
+    output_of(bootstrap, "config", "set", "--yes", *arguments)
 
 
 def edge(broker: Broker, topic: str, which: int, partition: int = 0) -> int | None:

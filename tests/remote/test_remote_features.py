@@ -270,7 +270,7 @@ def test_a_dry_run_of_retention_counts_the_bucket(started, tmp_path):
     whole = effect("retention.ms=1")
     assert (whole["deleted_records"], whole["deleted_bytes"]) == (8_000, status["bucket_bytes"])
     assert status_of(broker.bootstrap, "orders")["partitions"][0]["start"] == 0
-    configure(broker.bootstrap, "--topic", "orders", "retention.ms=1", "--yes")
+    configure(broker.bootstrap, "--topic", "orders", "retention.ms=1")
     watch("retention", lambda: status_of(broker.bootstrap, "orders"), lambda it: it["partitions"][0]["start"] == 8_000)
 
 

@@ -98,7 +98,7 @@ def test_no_schema_id_is_given_twice_after_two_recoveries(started, tmp_path, is_
     "loss",
     [
         "remote return _schemas --accept-data-loss",
-        "config set --topic _schemas remote.storage.enable=false remote.log.delete.on.disable=true",
+        "config set --topic _schemas remote.storage.enable=false remote.log.delete.on.disable=true --yes",
     ],
     ids=["abandoned", "switched-off"],
 )

@@ -103,8 +103,8 @@ def test_the_commands_hide_and_spare_internal_topics_without_a_flag(started):
     }
     assert (listed(), listed("--internal")) == ({"orders"}, {"orders", "_schemas", offsets})
     harms = [
-        ("config", "set", "--topic", offsets, "cleanup.policy=delete", "retention.ms=1000"),
-        ("config", "delete", "--topic", offsets, "cleanup.policy"),
+        ("config", "set", "--topic", offsets, "cleanup.policy=delete", "retention.ms=1000", "--yes"),
+        ("config", "delete", "--topic", offsets, "cleanup.policy", "--yes"),
         ("topic", "delete", offsets),
     ]
     for harm in harms:

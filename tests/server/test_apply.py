@@ -185,10 +185,11 @@ def test_a_mistake_changes_nothing_and_names_its_line(site: Site) -> None:
 def test_nothing_is_deleted_or_lowered_without_its_flag(shop: Site) -> None:
     more = SHOP.replace("partitions: 2", "partitions: 3")
     lower = more.replace("604800000", "1000")
-    assert "--accept-data-loss" in shop.apply(lower, status=3)
-    assert "--accept-data-loss" in shop.apply(EMPTY, EVERYTHING[0], status=3)
+    output_of(shop.broker.bootstrap, "produce", "orders", "--key=k", "v")
+    assert "--yes" in shop.apply(lower, status=3)
+    assert "--yes" in shop.apply(EMPTY, EVERYTHING[0], status=3)
     unclean = "topics: {name: orders, config: {unclean.leader.election.enable: true}}"
-    assert "--accept-data-loss" in shop.apply(unclean, status=3)
+    assert "--yes" in shop.apply(unclean, status=3)
     assert "nothing about users" in shop.apply("topics: []", *EVERYTHING, status=2)
     assert "f.yaml:6: " in shop.apply(SHOP.replace("partitions: 2", "partitions: 1"), status=2)
     less = """

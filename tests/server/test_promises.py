@@ -147,7 +147,7 @@ def test_a_cluster_says_what_its_replicas_no_longer_promise(cluster: Cluster):
     of_file = "node 3: flush.messages is above 1"
     has_findings(of_file)
     for setting, words in (("min.insync.replicas=1", ONE_DISK), ("unclean.leader.election.enable=true", UNCLEAN)):
-        assert f"{words} for topic orders" in warnings(at, "config", "set", "--topic", "orders", setting)
+        assert f"{words} for topic orders" in warnings(at, "config", "set", "--topic", "orders", setting, "--yes")
         first.wait_for_line("WARN", f"{words} for topic orders")
     has_findings(of_file, ONE_DISK, UNCLEAN)
 

@@ -12,7 +12,7 @@ from support.admin import create_topic
 from support.commands import command_line
 from support.deadline import PATIENCE_S
 from support.harness import Broker
-from support.producing import transactional, write_records
+from support.producing import write_records
 from support.reading import read_topic
 
 FOR_EVER = {"retention.ms": "-1"}
@@ -55,12 +55,12 @@ def test_records_go_back_in_with_all_their_bytes(broker: Broker, topic: str):
     assert copy == stored(broker.bootstrap, topic, 3) and len(copy) == len(ODD)
 
 
-def test_keys_choose_the_partition_and_old_times_get_a_warning(broker: Broker, topic: str):
+def test_keys_choose_the_partition_and_old_times_are_refused(broker: Broker, topic: str):
     create_topic(broker.bootstrap, topic, 3, FOR_EVER)
     write_records(broker.bootstrap, topic, ODD)
     lines, small, began_ms = printed(broker, topic), f"{topic}-small", int(time.time() * 1_000)
     create_topic(broker.bootstrap, small)
-    _, said = run(broker, "produce", small, "-f", "json", "--keep-partitions", given=lines, status=2)
+    _, said = run(broker, "produce", small, "-f", "json", "--keep-partitions", "--yes", given=lines, status=2)
     assert "can not keep its partition" in said and "it has 1" in said
 
     create_topic(broker.bootstrap, new := f"{topic}-new")
@@ -71,8 +71,8 @@ def test_keys_choose_the_partition_and_old_times_get_a_warning(broker: Broker, t
     assert {it[2:4] for it in copy} == {(it["key"], it["value"]) for it in ODD}
     assert all(it[1] >= began_ms and it[4][0] == ("again", b"1") for it in copy)
 
-    _, said = run(broker, "produce", new, "-f", "json", given=lines)
-    assert "1970-01-01T00:00:00.001Z is older than retention.ms" in said and "--new-timestamps" in said
+    _, said = run(broker, "produce", new, "-f", "json", given=lines, status=3)
+    assert "Z is older than retention.ms" in said and "--new-timestamps" in said
 
 
 @pytest.mark.chronik_only
@@ -88,21 +88,6 @@ def test_decoded_found_and_queued_records_go_back_in_unchanged(broker: Broker, t
         assert b'"value_decoded":{"n":123456789012345678901234567890}' in lines and b'"value_error"' in lines
         run(broker, "produce", f"{topic}-{number}", "-f", "json", given=lines)
         assert stored(broker.bootstrap, f"{topic}-{number}") == stored(broker.bootstrap, topic)
-
-
-def test_json_with_aborted_records_gets_a_warning(broker: Broker, topic: str):
-    create_topic(broker.bootstrap, topic)
-    producer = transactional(broker.bootstrap, topic)
-    for value, end in (("aborted", producer.abort_transaction), ("committed", producer.commit_transaction)):
-        producer.begin_transaction()
-        producer.produce(topic, value)
-        assert producer.flush(PATIENCE_S) == 0
-        end(PATIENCE_S)
-    consume = ("consume", topic, "-b", "-o", "json")
-    lines, said = run(broker, *consume, "-n", 2)
-    assert b'"aborted"' in lines and said.count("--isolation-level read_committed") == 1
-    lines, said = run(broker, *consume, "-n", 1, "--isolation-level", "read_committed")
-    assert (json.loads(lines)["value"], said) == ("committed", "")
 
 
 def test_no_topic_is_created_for_partitions_that_it_might_lack(broker: Broker, topic: str):

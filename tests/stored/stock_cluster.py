@@ -137,7 +137,7 @@ def fill(root: Path) -> None:
     stock.fill(BROKERS, replicas=len(IDS))
     run("topic", "create", LEDGER, "--partitions", "2")
     run("config", "set", "--topic", "cut", "retention.ms=-1")
-    run("config", "set", "--topic", "cut", f"retention.ms={RETENTION_MS}")
+    run("config", "set", "--topic", "cut", f"retention.ms={RETENTION_MS}", "--yes")
     run("config", "set", "--topic", "rolled", f"{INDEXED}=true")
     client, how = admin(BROKERS), kafka.ScramCredentialInfo(kafka.ScramMechanism.SCRAM_SHA_512, 4096)
     user = kafka.UserScramCredentialUpsertion("ann", how, PASSWORD.encode())

@@ -257,7 +257,7 @@ def test_the_next_leader_goes_on_and_finds_new_partitions(cluster: Cluster, tmp_
     writer = cluster.leader("t")
     lake = lakes[cluster.others(writer)[0]]
     assert lake.commit("t", numbered(0, 100))["node"] == writer.node_id
-    lake.run("topic", "alter", "t", "--partitions", "5")
+    lake.run("topic", "alter", "t", "--partitions", "5", "--yes")
     cluster.wait_in_sync("t")
     lake.write("t", numbered(100, 100, keys=100))
     writer.kill9()

@@ -171,7 +171,8 @@ def test_a_topic_that_grows_warns_and_its_table_keeps_the_newest_values(lake: La
     lake.create("t", UPSERT | OFF, partitions=2)
     lake.write("t", numbered(0, 100, keys=100))
     set_config(lake.bootstrap, "t", TABLE)
-    assert "upsert table" in said_by(lake.bootstrap, "topic", "alter", "t", "--partitions", "3", status=0)
+    assert "upsert table" in said_by(lake.bootstrap, "topic", "alter", "t", "--partitions", "3", status=3)
+    lake.run("topic", "alter", "t", "--partitions", "3", "--yes")
     assert len(lake.rows("t")) == 100
     set_config(lake.bootstrap, "t", OFF)
     lake.run("table", "drop", "t")

@@ -494,7 +494,7 @@ fn only_copy(image: &MetadataImage, node_id: NodeId, partition: TopicPartition) 
     let topic = &topic.expect("the partition was found in this image").name;
     let way_out = match image.head_with_records(partition) {
         Some(head) => format!(
-            "run `chronik config set --topic {topic} unclean.leader.election.enable=true`. The bucket keeps the offsets {} to {} ({} bytes), and only newer records are lost",
+            "run `chronik config set --topic {topic} --yes unclean.leader.election.enable=true`. The bucket keeps the offsets {} to {} ({} bytes), and only newer records are lost",
             head.start,
             head.end() - 1,
             head.all.bytes

@@ -210,10 +210,10 @@ impl Harmed {
 
     /// `by_ms` is when the last of its records expires.
     fn reasons(&self, records: Option<u64>, by_ms: Option<i64>) -> Vec<String> {
-        let records = records.map_or_else(
-            || "the records".to_owned(),
-            |it| format!("the {}", words::count(it, "record")),
-        );
+        let records = match records {
+            Some(count @ 2..) => format!("the {count} records"),
+            Some(_) | None => "the records".to_owned(),
+        };
         let reason = |harm: &Harm| {
             let fate = match *harm {
                 Harm::Expires(Some(age_ms)) => self.expiry(age_ms, by_ms),

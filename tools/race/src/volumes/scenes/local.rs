@@ -50,7 +50,7 @@ impl Stage<'_> {
     pub(super) fn beside_compaction(&mut self) -> Result<(), String> {
         let probe = self.cluster.plain_topic(PROBE_PARTITIONS)?;
         let topic = self.cluster.plain_topic(3)?;
-        let set = format!("config set --topic {topic}");
+        let set = format!("config set --yes --topic {topic}");
         self.chronik("", "config set --broker-default log.cleaner.backoff.ms=100")?;
         self.chronik("", &format!("{set} segment.bytes=16000000"))?;
         let keys = OLD_RECORDS / self.lengths.divisor / 4;
