@@ -27,7 +27,7 @@ pub struct GroupStatus {
 /// Partitions as the protocol of a group names them. They may be gone, or be named twice.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Assigned {
-    /// Of a classic group.
+    /// Of a classic group or a streams group.
     pub by_name: Vec<(String, Vec<i32>)>,
     /// Of a consumer group.
     pub by_id: Vec<(TopicId, i32)>,

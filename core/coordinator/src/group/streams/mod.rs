@@ -29,6 +29,7 @@ use record::StreamsChange;
 
 use super::epochs::heartbeat::MemberTimer;
 use super::response::Refusal;
+use super::status::Assigned;
 use super::usage::member_bytes;
 use super::{CoordinatorRecord, Group, GroupTimer, Groups, Step, Timers};
 use crate::machine::Appends;
@@ -135,6 +136,21 @@ impl Group for StreamsGroup {
 
     fn protocol_type(&self) -> Option<&str> {
         Some(TYPE_NAME)
+    }
+
+    /// A task reads its partition of each source of its subtopology.
+    fn assigned(&self) -> Assigned {
+        let by_name = self.readers.iter().map(|(topic, subtopology)| {
+            let tasks = self
+                .holders
+                .keys()
+                .filter(|it| it.subtopology == *subtopology);
+            (topic.clone(), tasks.map(|it| it.partition).collect())
+        });
+        Assigned {
+            by_name: by_name.collect(),
+            by_id: Vec::new(),
+        }
     }
 
     fn member_count(&self) -> usize {
