@@ -97,6 +97,33 @@ def test_also_if_the_first_follower_gets_nothing(cluster: Cluster, change: str, 
         assert lost_and_doubled(cluster, writer) == (0, 0)
 
 
+@pytest.mark.parametrize(("replicas", "min_isr"), [([1, 2, 3], 3), ([1, 2], 1)])
+def test_a_stop_elects_no_follower_that_gets_nothing(cluster: Cluster, replicas: list[int], min_isr: int):
+    with wal_links(cluster) as links:
+        cluster.start({"auto.leader.rebalance.enable": "false"})
+        config = {"min.insync.replicas": str(min_isr)}
+        cluster.create(NewTopic("t", 1, replica_assignment=[replicas], config=config))
+        cluster.wait_for("t", "a full ISR", lambda it: len(it.isr) == len(replicas), cluster.nodes)
+        with Writer(cluster, "t", 300, acks="1", enable_idempotence="false") as writer:
+            with closed([links[2, 1]]):
+                time.sleep(1)
+                cluster.node(1).stop()
+            cluster.node(1).start()
+            writer.wait_for_progress()
+        assert lost_and_doubled(cluster, writer) == (0, 0)
+
+
+def test_producers_do_not_time_out_for_the_only_follower(cluster: Cluster):
+    with wal_links(cluster) as links:
+        cluster.start({"auto.leader.rebalance.enable": "false"})
+        cluster.create(NewTopic("t", 1, replica_assignment=[[1, 2]], config={"min.insync.replicas": "1"}))
+        cluster.wait_for("t", "a full ISR", lambda it: len(it.isr) == 2, cluster.nodes)
+        with Writer(cluster, "t", 300, acks="all", enable_idempotence="false") as writer, closed([links[2, 1]]):
+            cluster.wait_for("t", "the leader alone", lambda it: len(it.isr) == 1, cluster.nodes)
+            writer.wait_for_progress()
+        assert lost_and_doubled(cluster, writer) == (0, 0)
+
+
 def test_a_leader_that_stands_still_is_not_waited_for_long(cluster: Cluster):
     cluster.start(CALM | {"auto.leader.rebalance.enable": "false"})
     controller = cluster.controller()

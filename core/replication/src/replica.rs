@@ -12,6 +12,8 @@ const JOINING_LAG: Duration = Duration::from_millis(250);
 /// A follower has a broken link if it lacks records, and is not heard for this long. Producers wait for it, and most time
 /// out after 30 s.
 const LONGEST_STANDSTILL: Duration = Duration::from_secs(5);
+/// The only follower in sync gets this long, as the fault may be the leader's. That leader is demoted sooner (rule S7).
+const LONGEST_LONE_STANDSTILL: Duration = Duration::from_secs(10);
 /// The leader's own links work if another follower stands still for no longer than this.
 const USUAL_STANDSTILL: Duration = Duration::from_secs(1);
 
@@ -22,6 +24,8 @@ pub struct Patience {
     pub max_lag: Duration,
     /// One that lacks records before this leaves sooner.
     pub due_end: Option<Offset>,
+    /// The leader's node stops. A follower that stayed in the ISR for the sake of min ISR could be elected.
+    pub is_stopping: bool,
 }
 
 /// The partition's replicas, as the controller has committed them.
@@ -285,7 +289,7 @@ impl Replica {
     /// A new proposal, if the ISR should change and none is on its way. `leader` is the leader's own log.
     ///
     /// A follower leaves when it has lacked something for `max_lag`. It joins when it has everything that this leader or an
-    /// earlier one may have committed (rule I1). One leaves sooner only if another follower keeps up, and min ISR stays.
+    /// earlier one may have committed (rule I1). One may [leave sooner](Self::leaves_early).
     /// `silence` says for how long a node has sent no Fetch and no ping.
     pub fn propose(
         &mut self,
@@ -295,22 +299,13 @@ impl Replica {
         silence: impl Fn(NodeId) -> Duration,
     ) -> Option<&IsrProposal> {
         self.compare(now, leader);
-        let keeps_up = |it: &Follower, most: Duration| {
-            it.position.map(|it| it.end) >= patience.due_end
-                && (it.standstill(now) <= most || silence(it.member.node_id) <= most)
-        };
-        let has_enough = || {
-            let in_sync = self.followers.iter().filter(|it| it.member.is_in_sync);
-            let others = in_sync.filter(|it| keeps_up(it, USUAL_STANDSTILL));
-            1 + others.count() >= self.min_isr.max(2) && !mutant!(LaggardStaysInSync)
-        };
         let committed = Position {
             end: self.high_watermark.max(self.joining_end),
             ..leader
         };
         let belongs = |follower: &&Follower| {
             let is_timely = follower.lag(now) <= patience.max_lag
-                && (keeps_up(follower, LONGEST_STANDSTILL) || !has_enough());
+                && !self.leaves_early(now, follower, patience, &silence);
             let is_complete = follower.has(committed) || mutant!(FollowerJoinsEarly);
             let may_join = follower.position.is_some() && !follower.member.is_kept_out;
             is_timely && (follower.member.is_in_sync || (is_complete && may_join))
@@ -354,6 +349,39 @@ impl Replica {
             let behind = it.lag(now);
             (it.member, it.position.map(|position| position.end), behind)
         })
+    }
+
+    /// Whether a follower is cut off or late, and the ISR can do without it (rules I1, O2 and O4).
+    fn leaves_early(
+        &self,
+        now: Mono,
+        follower: &Follower,
+        patience: Patience,
+        silence: &impl Fn(NodeId) -> Duration,
+    ) -> bool {
+        let is_late = |it: &Follower| it.position.map(|it| it.end) < patience.due_end;
+        let is_cut_off = |it: &Follower, most: Duration| {
+            it.standstill(now) > most && silence(it.member.node_id) > most
+        };
+        let lags = is_late(follower) || is_cut_off(follower, LONGEST_STANDSTILL);
+        if !lags || mutant!(LaggardStaysInSync) {
+            return false;
+        }
+        let least_isr = if patience.is_stopping {
+            1
+        } else {
+            self.min_isr
+        };
+        let in_sync = || self.followers.iter().filter(|it| it.member.is_in_sync);
+        if in_sync().map(|it| it.member).eq([follower.member]) {
+            let most = match patience.is_stopping {
+                true => USUAL_STANDSTILL,
+                false => LONGEST_LONE_STANDSTILL,
+            };
+            return self.min_isr == 1 && is_cut_off(follower, most);
+        }
+        let others = in_sync().filter(|it| !is_late(it) && !is_cut_off(it, USUAL_STANDSTILL));
+        1 + others.count() >= least_isr.max(2)
     }
 
     /// The followers that are in the ISR, or may be by now.

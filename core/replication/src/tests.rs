@@ -10,6 +10,7 @@ const LIFE: BrokerEpoch = BrokerEpoch(7);
 const PATIENT: Patience = Patience {
     max_lag: Duration::from_secs(30),
     due_end: None,
+    is_stopping: false,
 };
 
 struct Leader {
@@ -139,6 +140,49 @@ fn o2_a_late_handover_goes_on_without_a_follower_that_lacks_what_another_has() {
     leader.hears(2, 10);
     assert_eq!(leader.proposes(), None);
     assert_eq!(leader.proposes_with(late, Duration::ZERO), Some(vec![2]));
+}
+
+#[test]
+fn i1_the_only_follower_in_sync_leaves_after_ten_silent_seconds_if_min_isr_stays() {
+    let after = |seconds: u32, min_isr| {
+        let mut leader = Leader::with_isr(&[1]);
+        leader.sees(&Membership {
+            min_isr,
+            ..membership(0, &[1])
+        });
+        leader.hears(1, 9);
+        leader.waits(i64::from(seconds) * 1_000);
+        leader.proposes_with(PATIENT, Duration::from_secs(seconds.into()))
+    };
+    assert_eq!(after(9, 1), None);
+    assert_eq!(after(11, 1), Some(vec![]));
+    assert_eq!(after(11, 2), None);
+}
+
+#[test]
+fn o4_a_leader_that_stops_leaves_no_follower_to_be_elected_that_gets_nothing() {
+    let at_stop = |isr: &[i32], min_isr, silence_s, is_stopping| {
+        let mut leader = Leader::with_isr(isr);
+        leader.sees(&Membership {
+            min_isr,
+            ..membership(0, isr)
+        });
+        leader.hears(1, 8);
+        leader.waits(2_000);
+        if isr.contains(&2) {
+            leader.hears(2, 10);
+        }
+        let late = Patience {
+            due_end: Some(Offset(10)),
+            is_stopping,
+            ..PATIENT
+        };
+        leader.proposes_with(late, Duration::from_secs(silence_s))
+    };
+    assert_eq!(at_stop(&[1, 2], 3, 0, true), Some(vec![2]));
+    assert_eq!(at_stop(&[1, 2], 3, 0, false), None);
+    assert_eq!(at_stop(&[1], 1, 2, true), Some(vec![]));
+    assert_eq!(at_stop(&[1], 1, 0, true), None);
 }
 
 chronik_model::killed_by!(

@@ -243,6 +243,7 @@ impl Shard {
         let patience = Patience {
             max_lag: view.broker.cluster.replica_lag_time_max,
             due_end: handover.and_then(|it| it.due_end(now.mono)),
+            is_stopping: self.leading.departure.is_some(),
         };
         let (is_minded, followers) = (view.sets_nodes_aside(), &self.resignations);
         let silence = |node_id| match is_minded {
