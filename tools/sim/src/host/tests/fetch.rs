@@ -381,6 +381,37 @@ fn l9_no_request_waits_for_the_disk_for_ever() {
     }
 }
 
+/// A queue of reads may be longer than the patience. Were they given up, their repetitions would only make it longer.
+#[test]
+fn l9_a_read_waits_on_while_the_disk_finishes_others() {
+    for seed in seeds(3) {
+        let (mut sim, producer, consumer, topic) = without_memory(seed);
+        for _ in 0..20 {
+            produce(&mut sim, producer, topic, 0);
+        }
+        sim.settle();
+        let fetch = |sim: &mut Sim, consumer| {
+            let call = sim.send_fetch(consumer, &[(topic, 0, 0)], Wait::NONE, NO_SESSION);
+            sim.settle();
+            call
+        };
+        sim.disk_held = true;
+        let first = fetch(&mut sim, consumer);
+        let others = [(); 8].map(|()| {
+            let consumer = sim.connect(0);
+            fetch(&mut sim, consumer)
+        });
+        sim.run_for(15_000);
+        sim.disk_held = false;
+        assert!(sim.run_until(|sim| sim.answered(first)), "seed {seed}");
+        sim.disk_held = true;
+        sim.run_for(19_000);
+        assert!(!sim.answered(others[7]), "seed {seed}");
+        sim.run_for(2_000);
+        assert!(sim.answered(others[7]), "seed {seed}");
+    }
+}
+
 chronik_model::killed_by!(DiskWaitsNeverEnd, l9_no_request_waits_for_the_disk_for_ever);
 
 #[test]
