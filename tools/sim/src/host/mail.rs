@@ -162,6 +162,11 @@ impl Delays {
         self.on_disk(now, self.pace.disk_ns)
     }
 
+    /// When a checkpoint that begins now is written.
+    pub(super) fn checkpoint(&mut self, now: Mono) -> Mono {
+        Mono(self.segment(now).0 + self.pace.checkpoint_ns)
+    }
+
     /// Whether an operation on a segment that may overtake another one does.
     pub(super) fn overtakes(&mut self) -> bool {
         self.rng.below(2) == 0

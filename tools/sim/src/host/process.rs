@@ -62,7 +62,7 @@ impl Node {
             Order::Halt(reason) | Order::Retire(reason) => panic!("the broker halts: {reason}"),
             Order::Write(write) => {
                 self.writing = Some(write);
-                let at = self.delays.segment(stage.now);
+                let at = self.delays.checkpoint(stage.now);
                 moment.at(stage, at, HostEvent::CheckpointEnd);
             }
             Order::Mark(level) => self.begin_mark(stage, moment, level),

@@ -144,6 +144,8 @@ pub struct Pace {
     pub journal_ns: u64,
     /// An operation on a segment, at most.
     pub disk_ns: u64,
+    /// What a checkpoint takes beyond that. The journal is not trimmed meanwhile.
+    pub checkpoint_ns: u64,
     /// `None` if the time of a write does not depend on its size.
     pub throughput: Option<Throughput>,
     /// Rate of the broker's monotonic clock against true time.
@@ -310,6 +312,12 @@ impl Setup {
         }
     }
 
+    /// Makes the journal small and quick, and its trims slow, so that it gets full under commits of event loops.
+    pub(super) fn delay_trims(&mut self) {
+        (self.journal_files, self.journal_file_bytes) = (3, 64 << 10);
+        (self.pace.journal_ns, self.pace.checkpoint_ns) = (100_000, 500_000_000);
+    }
+
     /// What tiered topics are made with; nothing without a bucket.
     pub(crate) fn tier_configs(&self) -> &[(&'static str, String)] {
         self.tiering.as_ref().map_or(&[], |it| &it.configs)
@@ -353,6 +361,7 @@ impl Pace {
             cut_percent: pick(rng, &[0, 3, 30]),
             journal_ns: pick(rng, &[100_000, 1_000_000, 10_000_000]),
             disk_ns: pick(rng, &[100_000, 1_000_000, 20_000_000]),
+            checkpoint_ns: 0,
             throughput: None,
             skew_ppm: pick(rng, &[-400, 0, 0, 30, 400]),
         }

@@ -149,6 +149,7 @@ pub(super) fn setup(seed: Seed, brokers: u16, replicas: u16) -> Setup {
             cut_percent: 0,
             journal_ns: pick(&mut rng, &[1_000_000, 1_000_000, 4_000_000]),
             disk_ns: 1_000_000,
+            checkpoint_ns: 0,
             throughput: None,
             skew_ppm: 0,
         },

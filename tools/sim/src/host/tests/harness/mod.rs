@@ -113,6 +113,7 @@ impl Options {
                 cut_percent: 0,
                 journal_ns: MESSAGE_NS * if slow == 8 { 100 } else { 40 },
                 disk_ns: MESSAGE_NS * if slow == 9 { 40 } else { 8 },
+                checkpoint_ns: 0,
                 throughput: None,
                 skew_ppm: 0,
             },

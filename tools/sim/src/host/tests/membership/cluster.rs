@@ -72,6 +72,7 @@ impl Cluster {
                 cut_percent: 0,
                 journal_ns: 200_000_000,
                 disk_ns: 100_000_000,
+                checkpoint_ns: 0,
                 throughput: None,
                 skew_ppm: 0,
             },
