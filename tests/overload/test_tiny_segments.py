@@ -48,7 +48,7 @@ def test_the_controller_stays_and_other_topics_go_on(cluster: Cluster, cause: st
             assert files >= tiny.sent - 10, "segments are still to be made when their records are acknowledged"
         assert cluster.term() == term
         assert creation_s < 2
-        assert other.p99_s < 1
+        assert other.p99_s < 0.25
         tiny.assert_stored_once(cluster.bootstrap)
         other.assert_stored_once(cluster.bootstrap)
         # A stop has to make all segments that are still to be made.
