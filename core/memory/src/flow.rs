@@ -28,7 +28,7 @@ const CONNECTION_PERIOD: Duration = Duration::from_millis(250);
 const NODE_ALLOWANCE_BYTES: u64 = 2 << 20;
 const NODE_PERIOD: Duration = Duration::from_millis(500);
 /// A larger window of the node makes no disk faster.
-const MAX_NODE_WINDOW_BYTES: u64 = 16 << 20;
+pub(super) const MAX_NODE_WINDOW_BYTES: u64 = 16 << 20;
 /// Batches count for the node's window during so many periods. Those that a silent follower holds up then stop only their
 /// own connections.
 const COUNTED_PERIODS: usize = 4;

@@ -7,14 +7,15 @@ use std::time::Duration;
 use chronik_model::Mono;
 
 use super::cache::NO_STAMP;
+use super::flow::MAX_NODE_WINDOW_BYTES;
 use super::{Cache, Kind, Line, Memory, Waiter, to_usize};
 
 /// The tail keeps so much however old it is, if the budget allows it.
 const IDLE_TAIL_BYTES: u64 = 8 << 20;
 /// Beyond that it keeps the batches of about this time. Older ones are as well read from the page cache.
 const TAIL_PERIOD: Duration = Duration::from_millis(500);
-/// But it keeps no more than this, which is more than the node's window. So followers in sync find their batches there.
-const MAX_TAIL_BYTES: u64 = 24 << 20;
+/// But it keeps no more than the node's largest window, in which followers in sync find their batches.
+const MAX_TAIL_BYTES: u64 = MAX_NODE_WINDOW_BYTES;
 
 /// One shard's access to the budget of its node.
 #[derive(Debug, Clone)]

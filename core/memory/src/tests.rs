@@ -244,10 +244,10 @@ fn the_tail_follows_the_load_and_yields_to_everything_else() {
     };
     check(0, 0, 0, 8);
     check(100, 15, 0, 15);
-    check(200, 50, 0, 22);
+    check(200, 50, 0, 16);
     check(300, 0, 67, 10);
     check(400, 0, 100, 0);
-    check(500, 0, 0, 22);
+    check(500, 0, 0, 16);
     check(1_000, 0, 0, 8);
 }
 
