@@ -57,6 +57,9 @@ enum Command {
     /// What `--ephemeral` runs to delete its directory.
     #[command(hide = true)]
     Sweep { directory: PathBuf },
+    /// What the writer of a table runs to read another engine's file.
+    #[command(hide = true)]
+    TryParquet { columns: Vec<i32> },
     /// What the health check of the image runs.
     #[command(hide = true)]
     Ready,
@@ -92,6 +95,8 @@ pub(crate) enum Invocation {
     DevNode(ServerFlags),
     /// Delete the directory of an ephemeral server when that has ended.
     Sweep(PathBuf),
+    /// Read the columns with these ids from the Parquet file that is the input.
+    TryParquet(Vec<i32>),
     /// Ask the server of this container whether it is ready.
     Ready,
     /// Make a stopped node the only voter, if the loss of data is accepted.
@@ -219,6 +224,7 @@ fn invocation(mut cli: Cli) -> Result<Invocation, clap::Error> {
         Command::Dev(flags) => Ok(Invocation::Dev(flags)),
         Command::DevNode(flags) => Ok(Invocation::DevNode(ServerFlags { is_of_dev: true, ..flags })),
         Command::Sweep { directory } => Ok(Invocation::Sweep(directory)),
+        Command::TryParquet { columns } => Ok(Invocation::TryParquet(columns)),
         Command::Completions { shell } => Ok(Invocation::Completions(shell)),
         Command::Ready => Ok(Invocation::Ready),
         Command::Version => Ok(Invocation::Version),

@@ -39,6 +39,7 @@ fn main() -> ExitCode {
             chronik_broker::run(&flags, &PROGRAM)
         }
         Invocation::Sweep(directory) => ephemeral::scratch::sweep(&directory),
+        Invocation::TryParquet(columns) => chronik_table_service::try_parquet(&columns),
         Invocation::Ready => check_readiness(),
         Invocation::Recover(flags, is_accepted) => chronik_broker::recover(&flags, is_accepted),
         Invocation::Dev(flags) => dev::run(&flags),

@@ -9,6 +9,7 @@ import os
 import random
 import time
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import fastavro
@@ -227,6 +228,48 @@ def test_damage_among_the_keys_of_a_large_file_stops_the_writer(lake: Lake) -> N
     path.write_bytes(content)
     lake.broker.start()
     lake.wait_trouble("t", "stopped", "has changed since it was written")
+
+
+def test_a_damaged_file_of_another_engine_stops_the_table_and_not_the_node(lake: Lake) -> None:
+    from pyarrow import parquet
+
+    def rewrite(location: str, edit: Callable[[Row], object]) -> int:
+        """Of an Avro file with one entry. Returns its new size."""
+        path = Path(location.removeprefix("file://"))
+        reader = fastavro.reader(io.BytesIO(path.read_bytes()))
+        (entry,) = reader
+        edit(entry)
+        metadata = {key: it for key, it in reader.metadata.items() if not key.startswith("avro.")}
+        with path.open("wb") as out:
+            fastavro.writer(out, json.loads(reader.metadata["avro.schema"]), [entry], metadata=metadata)
+        return path.stat().st_size
+
+    lake.create("t", UPSERT)
+    lake.commit("t", [{"key": it, "value": "v"} for it in "kl"])
+    lake.broker.stop()
+    (own,) = lake.folder("t").glob("data/*")
+    foreign, encodings = own.with_name("00000-0-spark.parquet"), {"_kafka.key": "DELTA_LENGTH_BYTE_ARRAY"}
+    parquet.write_table(
+        parquet.read_table(own), foreign, compression="none", use_dictionary=False, column_encoding=encodings
+    )
+    named = {"file_path": f"file://{foreign}", "file_size_in_bytes": foreign.stat().st_size}
+    rename = lambda it: it["data_file"].update(named)
+    manifests = json.loads((lake.folder("t") / "metadata/v2.metadata.json").read_text())["snapshots"][0][
+        "manifest-list"
+    ]
+    rewrite(manifests, lambda it: it.update(manifest_length=rewrite(it["manifest_path"], rename)))
+    lake.broker.start()
+    lake.commit("t", [{"key": "k", "value": "new"}])
+    assert len(lake.rows("t")) == 2
+
+    lake.broker.stop()
+    # Before the keys come the bit widths of their lengths. These now reach beyond the page.
+    content = foreign.read_bytes()
+    assert content.count(b"\0\0\0\0kl") == 1
+    foreign.write_bytes(content.replace(b"\0\0\0\0kl", b"\x08\0\0\0kl"))
+    lake.broker.start()
+    lake.write("t", [{"key": "k", "value": "newest"}])
+    lake.wait_trouble("t", "stopped", "spark.parquet can not be used")
 
 
 def test_a_large_table_leaves_room_for_the_keys_of_another(new_lake: NewLake) -> None:

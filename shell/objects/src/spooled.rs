@@ -2,7 +2,9 @@
 
 use std::fs::File;
 use std::io::{self, Seek, SeekFrom, Write};
+use std::os::fd::AsFd;
 use std::path::Path;
+use std::process::Stdio;
 
 use bytes::Bytes;
 use memmap2::Mmap;
@@ -18,6 +20,22 @@ impl Spooled {
     /// Those of the file system.
     pub fn new(directory: &Path) -> io::Result<Self> {
         tempfile::tempfile_in(directory).map(Self)
+    }
+
+    /// The input of a process that reads the file with [`Self::of_stdin`]. Nothing is written before that has ended.
+    ///
+    /// # Errors
+    /// No more files may be open.
+    pub fn to_stdin(&self) -> io::Result<Stdio> {
+        self.0.try_clone().map(Stdio::from)
+    }
+
+    /// The file that the parent of this process has given to it.
+    ///
+    /// # Errors
+    /// No more files may be open.
+    pub fn of_stdin() -> io::Result<Self> {
+        Ok(Self(io::stdin().as_fd().try_clone_to_owned()?.into()))
     }
 
     /// Goes on writing at this position. What is skipped reads as zeros, and takes no space.
@@ -37,7 +55,8 @@ impl Spooled {
             unsafe_code,
             reason = "a mapping is sound only while nobody changes its file"
         )]
-        // SAFETY: the file has no name, and its only descriptor is closed at the end of this function.
+        // SAFETY: the file has no name, and this descriptor is closed at the end of this function. A parent that has
+        // another waits for this process.
         let mapped = unsafe { Mmap::map(&self.0) }?;
         Ok(Bytes::from_owner(mapped))
     }

@@ -1,5 +1,6 @@
 //! The Parquet files of a table in its warehouse: storing them, merging them, and downloading them whole or in part.
 
+use std::ops::Range;
 use std::slice;
 
 use bytes::Bytes;
@@ -11,7 +12,7 @@ use chronik_table::{Change, FileName, FolderCatalog, Merge, Table, TableError, T
 use crate::parquet::{self, FileReader};
 use crate::upserts::Upserts;
 use crate::warehouse::spooling;
-use crate::{Finished, Warehouse};
+use crate::{Finished, Warehouse, trial};
 
 /// A smaller file is downloaded whole, as its parts would take more requests.
 const MIN_PARTED_BYTES: u64 = 256 << 10;
@@ -97,7 +98,7 @@ impl<'a> Stored<'a> {
             );
             let live = file.record_count - deleted.len() as u64;
             if live > 0 {
-                inputs.push((self.warehouse.parquet(file)?, deleted));
+                inputs.push((self.warehouse.parquet(file, &[])?, deleted));
             }
             live_rows += live;
             change.removed.insert(file.file_path.clone());
@@ -148,7 +149,7 @@ impl<'a> Stored<'a> {
             return FileReader::new(bytes)
                 .map_err(|why| TableError::unusable(&file.file_path, why));
         }
-        self.warehouse.parquet(file)
+        self.warehouse.parquet(file, columns)
     }
 
     /// `None` if the file has no sound footer.
@@ -156,7 +157,7 @@ impl<'a> Stored<'a> {
         let (location, size) = (&file.file_path, file.file_size_in_bytes);
         let from = |start: u64| {
             self.warehouse
-                .download(location, slice::from_ref(&(start..size)))
+                .download_parquet(location, slice::from_ref(&(start..size)), &[])
         };
         let mut end = from(size - FOOTER_BYTES)?;
         if let Some(start) =
@@ -166,7 +167,7 @@ impl<'a> Stored<'a> {
         }
         let parts = parquet::parts_with(columns, &end, size);
         parts
-            .map(|it| self.warehouse.download(location, &it))
+            .map(|it| self.warehouse.download_parquet(location, &it, columns))
             .transpose()
     }
 }
@@ -210,7 +211,7 @@ impl Warehouse {
     ) -> TableResult<()> {
         let [location, position] = Field::of_position_deletes().map(|it| it.id);
         let unusable = |why| TableError::unusable(&file.file_path, why);
-        let reader = self.parquet(file)?;
+        let reader = self.parquet(file, &[location, position])?;
         for group in 0..reader.groups() {
             let mut positions = reader
                 .numbers(group, position)
@@ -228,10 +229,24 @@ impl Warehouse {
         Ok(())
     }
 
-    /// A merge would make damage permanent, so our own files are checked first.
-    fn parquet(&self, file: &DataFile) -> TableResult<FileReader> {
+    /// Parts of a Parquet file. Of another engine's, only the footer and these columns may be read.
+    fn download_parquet(
+        &self,
+        location: &str,
+        parts: &[Range<u64>],
+        columns: &[i32],
+    ) -> TableResult<Bytes> {
+        let file = self.download(location, parts)?;
+        if FileName::of(location).is_none() {
+            trial::check(location, &file, columns)?;
+        }
+        file.into_bytes().map_err(spooling)
+    }
+
+    /// A merge would make damage permanent, so our own files are checked first. Of others, only `columns` may be read.
+    fn parquet(&self, file: &DataFile, columns: &[i32]) -> TableResult<FileReader> {
         let (location, whole) = (&file.file_path, 0..file.file_size_in_bytes);
-        let bytes = self.download(location, slice::from_ref(&whole))?;
+        let bytes = self.download_parquet(location, slice::from_ref(&whole), columns)?;
         if FileName::of(location).is_some_and(|it| it.checksum != crc32c(&bytes)) {
             return Err(TableError::unusable(
                 location,

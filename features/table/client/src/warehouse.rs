@@ -182,7 +182,7 @@ impl Warehouse {
     }
 
     /// These rising parts of a file at their positions, with zeros between them, by way of the disk.
-    pub(crate) fn download(&self, location: &str, parts: &[Range<u64>]) -> TableResult<Bytes> {
+    pub(crate) fn download(&self, location: &str, parts: &[Range<u64>]) -> TableResult<Spooled> {
         let mut file = Spooled::new(&self.spool).map_err(spooling)?;
         for part in parts {
             file.skip_to(part.start).map_err(spooling)?;
@@ -195,7 +195,7 @@ impl Warehouse {
                 file.write_all(&bytes).map_err(spooling)?;
             }
         }
-        file.into_bytes().map_err(spooling)
+        Ok(file)
     }
 
     pub(crate) const fn locations(&self) -> &Locations {

@@ -18,6 +18,7 @@ use chronik_runtime::log;
 use chronik_settings::ServerConfig;
 use chronik_status::{MOST_TABLES, TableStatus};
 use chronik_table_client::Warehouse;
+pub use chronik_table_client::try_parquet;
 
 use catalog::CatalogPort;
 use writers::Writers;
