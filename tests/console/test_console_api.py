@@ -77,7 +77,7 @@ def test_every_route_answers_as_described_and_names_its_command(server: ChronikB
     change = {"set": {"retention.ms": "86400000"}}
     retention = lambda: next(it["value"] for it in api.get("topics/-t/config")["items"] if it["key"] == "retention.ms")
     assert api.ask("PATCH", "topics/-t/config?dry_run", change)["complete"] and retention() == "-1"
-    assert api.ask("PATCH", "topics/-t/config", change) and retention() == "86400000"
+    assert api.ask("PATCH", "topics/-t/config?yes", change) and retention() == "86400000"
     number = api.get("config/history?limit=1")["items"][0]["change"]
     assert api.ask("POST", f"config/history/{number}/revert", {}) and retention() == "-1"
 

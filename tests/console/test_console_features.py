@@ -24,6 +24,8 @@ def test_a_person_adds_partitions(server: ChronikBroker, visit, topic: str):
     person = visit(server, f"topics/{topic}/partitions")
     person.click("Add partitions")
     person.fill(Partitions_in_all="5")
+    person.click("Preview")
+    person.sees("--dry-run", person.dialog)
     person.check_page()
     person.click("Add")
     person.sees(f"chronik topic alter --partitions=5 {topic}")

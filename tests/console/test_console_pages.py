@@ -125,7 +125,7 @@ def test_a_topic_from_its_creation_to_its_end(server: ChronikBroker, visit):
     # Another value needs another preview.
     person.fill(Value=str(30 * DAY_MS))
     person.click("Preview")
-    person.sees("deletes no record sooner", person.dialog)
+    person.sees("expire after 30 days instead of never", person.dialog)
     person.click("Apply")
     person.sees("30 days", person.page.get_by_role("table", name="Settings"))
     person.follow("History")
@@ -355,7 +355,7 @@ def test_three_nodes_of_which_one_dies(cluster: Cluster, visit, tmp_path: Path):
     person.click("Change retention.bytes")
     person.fill(Value="9000000000")
     person.click("Preview")
-    person.sees("in 6 of 6 partitions", person.dialog)
+    person.sees("once a partition has more than 9.0 GB", person.dialog)
     person.click("Apply")
     person.follow("Records")
     expect(person.records()).not_to_have_count(0)

@@ -73,9 +73,10 @@ def test_the_routes_keep_every_byte_and_name_their_commands(server: ChronikBroke
 
     create_topic(server.bootstrap, week := f"{topic}-week")
     resend = f"topics/{topic}/record/resend?partition=2&offset=1"
-    assert api.ask("POST", resend, {"to": week, "new_timestamp": True})["warnings"] == []
-    assert "older than retention.ms" in api.ask("POST", resend, {"to": week})["warnings"][0]
-    assert "no partition 2" in api.ask("POST", resend, {"to": week, "keep_partition": True}, 400)["detail"]
+    assert "older than retention.ms" in api.ask("POST", resend, {"to": week}, 409)["detail"]
+    assert api.ask("POST", resend, {"to": week, "new_timestamp": True})["base_offset"] == 0
+    assert api.ask("POST", f"{resend}&yes", {"to": week})["base_offset"] == 1
+    assert "no partition 2" in api.ask("POST", f"{resend}&yes", {"to": week, "keep_partition": True}, 400)["detail"]
 
 
 def test_no_other_record_is_given_for_the_one_that_is_meant(server: ChronikBroker, topic: str):
@@ -125,7 +126,7 @@ def test_the_new_routes_need_the_rights_of_their_commands(new_broker):
         ("POST", f"topics/to/record{place}", None),
         ("POST", f"topics/to/record/resend{place}", {"to": "to"}),
         ("POST", f"topics/from/record/resend{place}", {"to": "from"}),
-        ("PATCH", "topics/to", {"partitions": 2}),
+        ("PATCH", "topics/to?yes", {"partitions": 2}),
         ("GET", f"nodes/{node}/config", None),
     ]:
         assert "AUTHORIZATION_FAILED" in str(ann.ask(method, path, body, 403)), path

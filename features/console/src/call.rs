@@ -4,9 +4,12 @@ use std::borrow::Cow;
 use std::fmt::Display;
 
 use chronik_admin::Outcomes;
+use chronik_admin::guard::Losses;
 use chronik_client::shape::Field;
 use chronik_client::shape::Shape::{Integer, List, Text};
-use chronik_client::{Client, ClientError, IfMissing, KeyValue, Topic, parse_topic};
+use chronik_client::{
+    Client, ClientError, ClientResult, IfMissing, KeyValue, Topic, parse_setting, parse_topic,
+};
 use chronik_http::{Need, Problem, Visit};
 use chronik_model::{ErrorCode, TopicName};
 use serde_json::{Map, Value, json};
@@ -113,7 +116,13 @@ impl Input {
         mapped.chain(listed).map(assignment).collect()
     }
 
-    /// The same as pairs.
+    /// The same as settings, whose durations may have a unit.
+    pub(crate) fn settings(&self, name: &str) -> Result<Vec<KeyValue>, Problem> {
+        let all = self.assignments(name)?.into_iter();
+        all.map(|it| parsed(&it, name, parse_setting)).collect()
+    }
+
+    /// The same as pairs of texts.
     pub(crate) fn pairs(&self, name: &str) -> Result<Vec<KeyValue>, Problem> {
         let all = self.assignments(name)?.into_iter();
         all.map(|it| parsed(&it, name, str::parse)).collect()
@@ -170,6 +179,17 @@ impl Call<'_> {
         match self.console.why_closed(&topic.name) {
             Some(why) => Err(Problem::new(409, format!("{} {why}", topic.name))),
             None => Ok(topic),
+        }
+    }
+
+    /// Refuses a change with losses, unless the caller has said `yes`.
+    pub(crate) fn guard(
+        &mut self,
+        losses: impl FnOnce(&mut Client) -> ClientResult<Losses>,
+    ) -> Result<(), Problem> {
+        match self.input.flag("yes") {
+            true => Ok(()),
+            false => Ok(losses(&mut self.client)?.check()?),
         }
     }
 }

@@ -67,6 +67,10 @@ pub(crate) const DRY_RUN: &[Field] = fields! {
     may "dry_run": Flag, "Change nothing, and say what would happen.";
 };
 
+pub(crate) const YES: &[Field] = fields! {
+    may "yes": Flag, "Make the change even if records are lost by it. Without this the status is then 409.";
+};
+
 pub(crate) type Handler = fn(&mut Call<'_>) -> Result<Value, Problem>;
 
 /// One method of one path.

@@ -154,7 +154,7 @@ impl From<ClientError> for Problem {
         let code = error.code();
         let (status, detail) = match error {
             ClientError::Usage(text) => (400, without_flags(&text)),
-            ClientError::No(text) => (409, text),
+            ClientError::No(text) => (409, without_flags(&text)),
             ClientError::Login { why, .. } => (401, why.replace(" in --command-config", "")),
             ClientError::Refused { what, why, .. } => {
                 (code.map_or(409, status_of), format!("cannot {what}: {why}"))

@@ -11,7 +11,7 @@ use chronik_http::{Need, Problem};
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Change, Command, PAGE, PAGING, WARNINGS, merged, parsed, warned};
-use crate::routes::{DRY_RUN, Route};
+use crate::routes::{DRY_RUN, Route, YES};
 
 const INTERNAL: &[Field] = fields! {
     may "internal": Flag, "Change retention or cleanup policy even if the topic's name begins with two underscores.";
@@ -61,9 +61,9 @@ pub(crate) const CHANGE: Route = Route {
     path: "/v1/topics/{topic}/config",
     about: "Sets keys of a topic, or returns keys to their default.",
     need: Need::Change,
-    query: &[DRY_RUN, INTERNAL],
+    query: &[DRY_RUN, YES, INTERNAL],
     body: fields! {
-        may "set": Table(&Text), "New values.";
+        may "set": Table(&Text), "New values. A duration can have a unit, as in 7d.";
         may "delete": List(&Text), "Keys that return to their default, in place of set.";
     },
     answer: &[OUTCOME, WARNINGS, COMMAND],
@@ -94,7 +94,7 @@ pub(crate) const REVERT: Route = Route {
     path: "/v1/config/history/{change}/revert",
     about: "Takes a change back. Deleted records do not come back.",
     need: Need::Change,
-    query: &[DRY_RUN, INTERNAL],
+    query: &[DRY_RUN, YES, INTERNAL],
     body: fields! {
         may "force": Flag, "Set the old values also where a key has changed since.";
     },
@@ -124,7 +124,7 @@ fn change(call: &mut Call<'_>) -> Result<Value, Problem> {
     let input = &call.input;
     let (verb, values, words) = match input.change()? {
         Change::Set(words) => {
-            let pairs = input.pairs("set")?.into_iter();
+            let pairs = input.settings("set")?.into_iter();
             (
                 "config set",
                 pairs.map(|it| (it.key, Some(it.value))).collect(),
@@ -145,6 +145,7 @@ fn change(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = Command::new(verb)
         .option("topic", input.word("topic"))
         .flag("dry-run", input.flag("dry_run"))
+        .flag("yes", input.flag("yes"))
         .flag("internal", input.flag("internal"))
         .on(&words);
     alter(call, &alteration, &command)
@@ -162,6 +163,7 @@ fn revert(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = Command::new("config revert")
         .flag("force", call.input.flag("force"))
         .flag("dry-run", call.input.flag("dry_run"))
+        .flag("yes", call.input.flag("yes"))
         .flag("internal", call.input.flag("internal"))
         .on(&[call.input.text("change")]);
     let change = parsed(call.input.text("change"), "change", str::parse::<u64>)?;
@@ -183,10 +185,13 @@ fn alter(
     }
     let answer = match call.input.flag("dry_run") {
         true => alteration.dry_run(&mut call.client)?.to_json(),
-        false => merged([
-            json!({ "items": alteration.apply(&mut call.client)? }),
-            warned(&alteration.warnings(&mut call.client)),
-        ]),
+        false => {
+            call.guard(|client| alteration.losses(client))?;
+            merged([
+                json!({ "items": alteration.apply(&mut call.client)? }),
+                warned(&alteration.warnings(&mut call.client)),
+            ])
+        }
     };
     Ok(merged([answer, command.fields()]))
 }

@@ -3,12 +3,13 @@
 use std::cmp::Reverse;
 use std::str::FromStr;
 
+use chronik_admin::guard::Losses;
 use chronik_admin::own_topics;
 use chronik_admin::partitions::PartitionSummary;
 use chronik_admin::topics::{self, NewTopic};
 use chronik_client::shape::Shape::{Flag, Integer, List, Object, Table, Text, Word};
 use chronik_client::shape::{Described, Field};
-use chronik_client::{EARLIEST, LATEST, Partition, Topic, offsets_at_once, parse_topic};
+use chronik_client::{Client, EARLIEST, LATEST, Partition, Topic, offsets_at_once, parse_topic};
 use chronik_http::{Need, Problem};
 use chronik_model::ErrorCode;
 use serde_json::{Value, json};
@@ -19,7 +20,7 @@ use crate::activity::Subject;
 use crate::call::{
     COMMAND, Call, Command, Input, PAGE, PAGING, WARNINGS, gone, merged, outcome, parsed, warned,
 };
-use crate::routes::Route;
+use crate::routes::{DRY_RUN, Route, YES};
 
 const TOPIC: &[Field] = fields! {
     has "topic": Text, "Its name.";
@@ -81,7 +82,7 @@ pub(crate) const CREATE: Route = Route {
         has "topic": Text, "Its name.";
         may "partitions": Integer, "Without it num.partitions.";
         may "replicas": Integer, "Without it default.replication.factor.";
-        may "config": Table(&Text), "Its settings.";
+        may "config": Table(&Text), "Its settings. A duration can have a unit, as in 7d.";
     },
     answer: &[OUTCOME, WARNINGS, COMMAND],
     handler: Some(create),
@@ -142,13 +143,23 @@ pub(crate) const ADD_PARTITIONS: Route = Route {
     path: "/v1/topics/{topic}",
     about: "Adds partitions. New records of a key may then go to another partition.",
     need: Need::Change,
-    query: &[fields! {
-        may "internal": Flag, "Do so even to a topic that the cluster keeps for itself.";
-    }],
+    query: &[
+        DRY_RUN,
+        YES,
+        fields! {
+            may "internal": Flag, "Do so even to a topic that the cluster keeps for itself.";
+        },
+    ],
     body: fields! {
         has "partitions": Integer, "How many it is to have in all.";
     },
-    answer: &[OUTCOME, COMMAND],
+    answer: &[
+        OUTCOME,
+        COMMAND,
+        fields! {
+            may "losses": List(&Text), "After a dry run: why the change needs yes.";
+        },
+    ],
     handler: Some(add_partitions),
 };
 
@@ -186,7 +197,7 @@ fn create(call: &mut Call<'_>) -> Result<Value, Problem> {
     let new = NewTopic {
         partitions: count(input, "partitions", i32::MAX)?,
         replicas: count(input, "replicas", i16::MAX)?,
-        config: input.pairs("config")?,
+        config: input.settings("config")?,
     };
     let name = parsed(input.text("topic"), "topic", parse_topic)?;
     let outcomes = topics::create(&mut call.client, std::slice::from_ref(&name), &new)?;
@@ -290,15 +301,26 @@ fn add_partitions(call: &mut Call<'_>) -> Result<Value, Problem> {
     if !internal {
         own_topics::check_change(&name)?;
     }
+    let dry_run = call.input.flag("dry_run");
     let command = Command::new("topic alter")
         .option("partitions", call.input.word("partitions"))
+        .flag("dry-run", dry_run)
+        .flag("yes", call.input.flag("yes"))
         .flag("internal", internal)
         .on(&[name.as_str()]);
     let total = count(&call.input, "partitions", i32::MAX)?;
-    let total = total.unwrap_or_default();
-    let outcomes = topics::add_partitions(&mut call.client, &[name], total, false)?;
-    let done = outcome("topic", &format!("{total} partitions"), outcomes)?;
-    Ok(merged([done, command.fields()]))
+    let (names, total) = ([name], total.unwrap_or_default());
+    let losses = |client: &mut Client| Losses::of_partitions(client, &names, total);
+    let (result, foreseen) = if dry_run {
+        let lines = losses(&mut call.client)?.lines();
+        ("dry run".to_owned(), json!({ "losses": lines }))
+    } else {
+        call.guard(losses)?;
+        (format!("{total} partitions"), Value::Null)
+    };
+    let outcomes = topics::add_partitions(&mut call.client, &names, total, dry_run)?;
+    let done = outcome("topic", &result, outcomes)?;
+    Ok(merged([done, foreseen, command.fields()]))
 }
 
 fn summary(call: &Call<'_>, topic: &Topic) -> Value {

@@ -2,7 +2,7 @@
 
 use chronik_admin::guard::Expiry;
 use chronik_client::shape::Field;
-use chronik_client::shape::Shape::{Flag, Integer, List, LongText, Text};
+use chronik_client::shape::Shape::{Flag, Integer, LongText, Text};
 use chronik_client::{
     NewRecord, WriteOptions, Writer, no_such_partition, parse_offset, parse_partition,
 };
@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use super::decoded::DECODED_BYTES;
 use super::records::{WRITTEN, begin, wrong};
 use crate::call::{COMMAND, Call, Command, merged, parsed};
-use crate::routes::Route;
+use crate::routes::{Route, YES};
 
 /// Its JSON can be six times as large, and is in the node's memory.
 const MOST_BYTES: usize = 8 << 20;
@@ -48,21 +48,15 @@ pub(crate) const RESEND: Route = Route {
     id: "resend_record",
     method: "POST",
     path: "/v1/topics/{topic}/record/resend",
-    about: "Writes a copy of one committed record of up to 8 MiB, with its key, value and headers.",
+    about: "Writes a copy of one committed record of up to 8 MiB, with its key, value and headers. A copy that is older than the retention of its topic needs yes.",
     need: Need::Change,
-    query: &[PLACE],
+    query: &[PLACE, YES],
     body: fields! {
         has "to": Text, "The topic that gets the copy. It has to exist.";
         may "keep_partition": Flag, "Write to the partition of the same number, or else by the key's hash. Without it, the partition is kept if both topics have as many.";
         may "new_timestamp": Flag, "Give the copy the present time.";
     },
-    answer: &[
-        WRITTEN,
-        COMMAND,
-        fields! {
-            has "warnings": List(&Text), "That the copy is older than its topic's retention, if so.";
-        },
-    ],
+    answer: &[WRITTEN, COMMAND],
     handler: Some(resend),
 };
 
@@ -84,10 +78,13 @@ fn resend(call: &mut Call<'_>) -> Result<Value, Problem> {
     let produce = Command::new("produce --format=json")
         .flag("keep-partitions", keeps_partition)
         .flag("new-timestamps", is_new)
+        .flag("yes", call.input.flag("yes"))
         .on(&[to.as_str()]);
     let record = hit.record.view();
     let timestamp_ms = (!is_new).then_some(record.timestamp);
-    let losses = Expiry::of(&mut call.client, &to)?.losses(timestamp_ms.unwrap_or(-1));
+    if let Some(timestamp_ms) = timestamp_ms {
+        call.guard(|client| Ok(Expiry::of(client, &to)?.losses(timestamp_ms)))?;
+    }
     let options = WriteOptions {
         partition: keeps_partition.then_some(hit.partition),
         ..WriteOptions::default()
@@ -103,7 +100,7 @@ fn resend(call: &mut Call<'_>) -> Result<Value, Problem> {
     let command = format!("{} | {}", consume(&hit), produce.line());
     Ok(merged([
         json!(writer.send_next()?),
-        json!({ "command": command, "warnings": losses.lines() }),
+        json!({ "command": command }),
     ]))
 }
 

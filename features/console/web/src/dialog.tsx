@@ -48,12 +48,15 @@ export function Dialog<P extends Done>(props: Props<P>) {
     const data = new FormData(form);
     const values: Values = (name) => String(data.get(name) ?? "");
     const editsBefore = edits.current;
+    const look = async () => {
+      const answer = await props.preview?.ask(values);
+      if (edits.current === editsBefore) setPreview(answer);
+    };
     setBusy(true);
     setProblem("");
     try {
       if (previews) {
-        const answer = await props.preview!.ask(values);
-        if (edits.current === editsBefore) setPreview(answer);
+        await look();
       } else {
         const [text, done] = await props.submit(values, preview);
         tell(text, done.command, done.warnings);
@@ -64,13 +67,15 @@ export function Dialog<P extends Done>(props: Props<P>) {
       // Who has closed the dialog meanwhile still has to hear of it.
       if (dialog.current?.open) setProblem(text);
       else tell(text);
+      // The cluster may have changed since the preview.
+      if (!previews && (error as Problem).status === 409) await look().catch(() => {});
     }
     setBusy(false);
   }
 
   const { isDangerous } = props;
   const warns = typeof isDangerous === "function" ? isPreviewed && isDangerous(preview) : isDangerous;
-  const look = { class: warns ? "danger" : "primary", "aria-disabled": isBusy || props.isDisabled };
+  const style = { class: warns ? "danger" : "primary", "aria-disabled": isBusy || props.isDisabled };
   return (
     <dialog ref={dialog} class={props.isWide ? "wide" : undefined} aria-labelledby={id} onClose={props.onClose}>
       <form
@@ -101,11 +106,11 @@ export function Dialog<P extends Done>(props: Props<P>) {
             Cancel
           </button>
           {isPreviewed ? (
-            <button key="confirm" type="button" {...look} onClick={(event) => void submit(event.currentTarget.form!, false)}>
+            <button key="confirm" type="button" {...style} onClick={(event) => void submit(event.currentTarget.form!, false)}>
               {props.verb}
             </button>
           ) : (
-            <button key="submit" {...look}>
+            <button key="submit" {...style}>
               {props.preview ? (props.preview.verb ?? "Preview") : props.verb}
             </button>
           )}
@@ -166,6 +171,9 @@ export const showForecast = (forecast: Forecast) => (
     <Cautions lines={forecast.warnings} />
   </>
 );
+
+/** The query of a change. It accepts only losses that its preview has shown. */
+export const accepting = (hasLosses?: boolean) => (hasLosses ? "?yes=true" : "");
 
 export const isRisky = (forecast: Forecast) => forecast.loses_records || !!forecast.warnings?.length;
 

@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { call, url, usePoll } from "../api";
-import { Dialog, isRisky, showForecast } from "../dialog";
+import { accepting, Dialog, isRisky, showForecast } from "../dialog";
 import { moment } from "../format";
 import { Action, Loaded, Pager, Table, Title } from "../parts";
 import type { Change, Forecast, Page } from "../types";
@@ -52,7 +52,7 @@ export function History() {
           verb="Revert"
           preview={{ ask: () => revert(chosen, "?dry_run=true"), show: showForecast }}
           isDangerous={isRisky}
-          submit={async () => [`Reverted change ${chosen.change}.`, await revert(chosen, "")]}
+          submit={async (_, seen) => [`Reverted change ${chosen.change}.`, await revert(chosen, accepting(seen?.loses_records))]}
           onClose={() => {
             choose(undefined);
             changes.reload();

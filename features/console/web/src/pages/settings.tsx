@@ -1,6 +1,6 @@
 import { useState } from "preact/hooks";
 import { call, type Polled, SORTED_MS, url, usePoll } from "../api";
-import { Dialog, Field, isRisky, showForecast, type Values } from "../dialog";
+import { accepting, Dialog, Field, isRisky, showForecast, type Values } from "../dialog";
 import { meaning, NONE } from "../format";
 import { Action, Badge, Check, type Column, CommandLine, Filter, Loaded, Table, Title } from "../parts";
 import type { Done, Forecast, Setting } from "../types";
@@ -95,10 +95,10 @@ function ChangeDialog({ name, setting, onClose }: { name: string; setting: Setti
       verb="Apply"
       preview={{ ask: (values) => send(values, "?dry_run=true"), show: showForecast }}
       isDangerous={isRisky}
-      submit={async (values) => [`Changed ${setting.key} of ${name}.`, await send(values, "")]}
+      submit={async (values, seen) => [`Changed ${setting.key} of ${name}.`, await send(values, accepting(seen?.loses_records))]}
       onClose={onClose}
     >
-      <Field name="Value">
+      <Field name="Value" hint={setting.key.endsWith(".ms") ? "in ms, or such as 90m or 7d" : ""}>
         <input name="value" defaultValue={setting.value ?? ""} disabled={isReset} autocomplete="off" spellcheck={false} />
       </Field>
       {isOwn(setting) && <Check name="Return to the default" onChange={setReset} />}

@@ -1,9 +1,9 @@
 import { useState } from "preact/hooks";
 import { call, url, usePoll } from "../api";
 import { TrafficCharts } from "../chart";
-import { DeleteDialog, Dialog, Field } from "../dialog";
+import { accepting, DeleteDialog, Dialog, Field, type Values } from "../dialog";
 import { count, duration, moment, NONE, number, size } from "../format";
-import { Action, Badge, Check, Loaded, Missing, Pager, Table, Title } from "../parts";
+import { Action, Badge, Cautions, Check, Loaded, Missing, Pager, Table, Title } from "../parts";
 import type { Done, Figures, Mirror, Page, Partition, Status, Topic, Traffic } from "../types";
 import { TopicGroups } from "./groups";
 import { Records } from "./records";
@@ -96,22 +96,25 @@ export function TopicPage({ name, tab, status }: { name: string; tab: string; st
   );
 }
 
-const GrowDialog = ({ topic: { topic, partitions }, onClose }: { topic: Topic; onClose: () => void }) => (
-  <Dialog
-    title={`Add partitions to ${topic}`}
-    verb="Add"
-    onClose={onClose}
-    submit={async (values) => {
-      const all = Number(values("partitions"));
-      return [`Topic ${topic} has ${count(all, "partition")} now.`, await call<Done>("PATCH", url`topics/${topic}`, { partitions: all })];
-    }}
-  >
-    <p>New records of a key may then go to another partition, and be read before its older ones. Partitions can not be removed again.</p>
-    <Field name="Partitions in all" hint={`now ${number(partitions)}`}>
-      <input name="partitions" type="number" min={partitions + 1} defaultValue={String(partitions + 1)} required />
-    </Field>
-  </Dialog>
-);
+function GrowDialog({ topic: { topic, partitions }, onClose }: { topic: Topic; onClose: () => void }) {
+  const all = (values: Values) => Number(values("partitions"));
+  const send = (values: Values, query: string) => call<Done & { losses: string[] }>("PATCH", url`topics/${topic}` + query, { partitions: all(values) });
+  return (
+    <Dialog
+      title={`Add partitions to ${topic}`}
+      verb="Add"
+      preview={{ ask: (values) => send(values, "?dry_run=true"), show: (it) => <Cautions lines={it.losses} /> }}
+      isDangerous={(it) => it.losses.length > 0}
+      submit={async (values, seen) => [`Topic ${topic} has ${count(all(values), "partition")} now.`, await send(values, accepting(!!seen?.losses.length))]}
+      onClose={onClose}
+    >
+      <p>New records of a key may then go to another partition, and be read before its older ones. Partitions can not be removed again.</p>
+      <Field name="Partitions in all" hint={`now ${number(partitions)}`}>
+        <input name="partitions" type="number" min={partitions + 1} defaultValue={String(partitions + 1)} required />
+      </Field>
+    </Dialog>
+  );
+}
 
 function Mirrored({ by }: { by: Mirror }) {
   const isBehind = by.lag_offsets != null && (by.state !== "copying" || by.lag_offsets > 0);
