@@ -118,6 +118,15 @@ def test_the_command_for_a_prefixed_acl_on_the_cluster_leaves_the_literal_one(gu
     assert api.get("acls?q=ann")["items"] == [literal]
 
 
+def test_the_only_administrator_can_not_lock_himself_out(guarded: ChronikBroker):
+    api = api_of(guarded, ADMIN)
+    (own,) = [it for it in api.get("acls")["items"] if it["resource_type"] == "cluster"]
+    assert "lock you out" in api.ask("DELETE", f"acls?{urlencode(own)}", status=400)["detail"]
+    deny = {"permission": "deny", "principal": "User:*", "operations": ["alter"], "cluster": True}
+    assert "lock you out" in api.ask("POST", "acls", deny, 400)["detail"]
+    api.ask("POST", "acls", READ)
+
+
 def test_an_acl_that_no_topic_can_match_is_refused(guarded: ChronikBroker):
     acl = {"permission": "deny", "principal": "User:ann", "operations": ["read"], "topic": "pii-*"}
     assert "the pattern prefixed" in api_of(guarded, ADMIN).ask("POST", "acls", acl, 400)["detail"]

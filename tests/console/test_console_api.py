@@ -86,9 +86,7 @@ def test_every_route_answers_as_described_and_names_its_command(server: ChronikB
     assert api.ask("POST", f"{path}/reset?dry_run=true", {"to": "latest"})["records_skipped"] == 1
     assert api.get(path)["lag"] == 1
     assert api.ask("POST", f"{path}/reset", {"to": "shift", "value": -1, "topic": "-t:1"})["records_again"] == 1
-    wait_until(
-        "the lag", PATIENCE_S, lambda: (api.get("groups?q=B/C")["items"][0]["now"] or {}).get("lag_records") == 2
-    )
+    assert api.get("groups?q=B/C")["items"][0]["lag"] == 2
     assert api.get("topics/-t/partitions?start=1")["items"][0]["end"] == 2
     agree = lambda: api.get("topics/-t")["now"]["bytes"] == api.get("topics?q=-T")["items"][0]["now"]["bytes"] > 0
     wait_until("one size on both pages", PATIENCE_S, agree)

@@ -11,6 +11,7 @@ from queues.test_job_commands import DELAY, MINUTE_MS, now_ms, schedule, wait_fi
 from queues.test_share_commands import DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS, run
 from support.clusters import Cluster
 from support.deadline import wait_until
+from support.harness import ChronikBroker
 
 __all__ = ["servers"]
 
@@ -86,6 +87,19 @@ def test_a_person_cancels_waiting_records_and_redrives_dead_letters(servers: Clu
     person.sees(f"Copied 1 record to {topic}")
     assert member.take() == [(8, 8, 1)]
     person.check_both_widths()
+
+
+def test_the_preview_of_a_reset_counts_what_runs_again_and_what_is_dropped(server: ChronikBroker, topic: str):
+    """Of 14 records, ten are finished, one is cancelled, and three wait. The first of those pins the start offset."""
+    queue, api = Queue(server.bootstrap, topic, settings={DELAY: 0}), Api(server)
+    due, later = now_ms() - MINUTE_MS, now_ms() + 50 * MINUTE_MS
+    schedule(queue, [due] * 4 + [later] + [due] * 6 + [later] * 3)
+    run(queue, "consume", topic, "--group", queue.group, "--share", "--count", "10")
+    api.ask("POST", f"groups/{queue.group}/cancel", {"topic": topic, "partition": 0, "offsets": "13"})
+    wait_figures(queue, lag=0, waiting=3)
+    for to, expected in (("earliest", [11, 0, 14]), ("latest", [0, 3, 0])):
+        seen = api.ask("POST", f"groups/{queue.group}/reset?dry_run", {"to": to})
+        assert [seen.get(f"records_{it}") for it in ("again", "skipped", "to_read")] == expected
 
 
 def test_clients_show_their_software_and_what_they_push(servers: Cluster, topic: str, visit):

@@ -8,6 +8,7 @@ mod thread;
 
 use std::collections::BTreeMap;
 
+use chronik_model::Form;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use thread::Activity;
@@ -24,6 +25,10 @@ const MAX_NOTE_BYTES: usize = 128 << 10;
 const MAX_SUBJECTS: usize = 1_000;
 /// Of these subjects as JSON, which leaves room for the rest of the note.
 const MAX_SUBJECT_BYTES: usize = MAX_NOTE_BYTES - (8 << 10);
+/// Most topics of a group that an answer names. They fit into a note beside its hour.
+const MAX_TOPICS: usize = 200;
+/// Of [`ActivityAnswer::topics`].
+const TOPICS_FORM: Form<'static> = Form::Field("group topics");
 /// Tells a note from those of the status, which are JSON from their first byte on.
 const NOTE_MARK: u8 = b'A';
 
@@ -61,6 +66,9 @@ pub(crate) struct ActivityAnswer {
     pub(crate) now: Vec<Option<Reading>>,
     /// Oldest first. `None` before the node's start.
     pub(crate) hour: Vec<Option<Reading>>,
+    /// With the hour of a group: the topics that count in its figures. `None` if they are not told.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) topics: Option<Vec<String>>,
 }
 
 /// What all nodes say.
@@ -157,7 +165,7 @@ mod tests {
                 let now = vec![Some([f64::MIN; 4]); part.subjects.len()];
                 let answer = ActivityAnswer {
                     now,
-                    hour: Vec::new(),
+                    ..ActivityAnswer::default()
                 };
                 assert!(Note::Tell(u64::MAX, answer).encode().is_some());
                 assert!(Note::Ask(u64::MAX, part).encode().is_some());

@@ -1,6 +1,7 @@
 //! What a handler has: its checked input, a client in the caller's name, and the node.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use chronik_admin::Outcomes;
@@ -180,6 +181,15 @@ impl Call<'_> {
             Some(why) => Err(Problem::new(409, format!("{} {why}", topic.name))),
             None => Ok(topic),
         }
+    }
+
+    /// The topics that the caller may not describe.
+    pub(crate) fn hidden_topics(&mut self) -> Result<BTreeSet<String>, Problem> {
+        let mut names = self.console.topic_names();
+        for topic in self.client.all_topics()? {
+            names.remove(topic.name.as_str());
+        }
+        Ok(names)
     }
 
     /// Refuses a change with losses, unless the caller has said `yes`.

@@ -1,5 +1,6 @@
 //! The console as a service: its routes, how many of its requests run at once, and what it takes from the node directly.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use chronik_http::{
 };
 use chronik_model::mirror::Mirrored;
 use chronik_model::tier::Head;
-use chronik_model::{NodeId, PartitionIndex, TopicName};
+use chronik_model::{IntoBTree, NodeId, PartitionIndex, TopicName};
 use chronik_node::{Identity, PartitionImage};
 use chronik_runtime::spawn;
 use chronik_settings::ServerConfig;
@@ -148,6 +149,13 @@ impl Console {
             .identities()
             .filter_map(|it| Some(view.image.heads(it)?.committed));
         view.topic_config(topic.id).tiering.map(|_| heads.collect())
+    }
+
+    /// The names of all topics. Nobody's rights are checked.
+    pub(crate) fn topic_names(&self) -> BTreeSet<String> {
+        let view = self.node.view();
+        let topics = view.iter().flat_map(|it| it.image.topics());
+        topics.map(|it| it.name.as_str().to_owned()).into_btree()
     }
 
     /// Whether the cluster keeps a topic for itself. Brokers do not say that of the registry's, which mirrors have to copy.

@@ -52,6 +52,7 @@ impl Form<'_> {
             // Level 4, which is not released.
             Self::Field("continued offset" | "replica limit") => FOUR,
             Self::Field("deleted producers") => FOUR,
+            Self::Field("group topics") => FOUR,
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
             Self::Record(24, 1) | Self::Field("unreached") => FOUR,
             Self::Field("transaction pause") => FOUR,
@@ -206,6 +207,7 @@ mod tests {
         "continued offset",
         "address range",
         "deleted producers",
+        "group topics",
         "handed over",
         "lag",
         "longest transaction",

@@ -133,6 +133,7 @@ impl Recorder {
         ActivityAnswer {
             now: now.collect(),
             hour: hour.collect(),
+            topics: None,
         }
     }
 

@@ -15,7 +15,10 @@ use chronik_runtime::sync::lock;
 use chronik_status::LOOK_INTERVAL;
 
 use super::recorder::{GroupSample, Recorder, Sample, TopicSample};
-use super::{ActivityAnswer, ActivityAnswers, ActivityQuestion, Note, Reading, STEP_MS, Subject};
+use super::{
+    ActivityAnswer, ActivityAnswers, ActivityQuestion, MAX_TOPICS, Note, Reading, STEP_MS, Subject,
+    TOPICS_FORM,
+};
 
 /// A node that takes longer for its answer is left out.
 const PATIENCE: Duration = Duration::from_millis(1_500);
@@ -67,6 +70,7 @@ impl Activity {
             activity: self,
             recorder: Recorder::default(),
             sampled: None,
+            topics: BTreeMap::new(),
             watched_until: Mono(0),
         };
         sampler.run()
@@ -117,6 +121,7 @@ impl Activity {
                 };
                 whole.now.extend(more.now);
                 whole.hour.extend(more.hour);
+                whole.topics = whole.topics.take().or(more.topics);
                 true
             });
         }
@@ -169,6 +174,8 @@ struct Sampler<'a> {
     activity: &'a Activity,
     recorder: Recorder,
     sampled: Option<Mono>,
+    /// Those of each group in the last sample.
+    topics: BTreeMap<Arc<str>, Vec<Arc<str>>>,
     /// See [`WATCHED`].
     watched_until: Mono,
 }
@@ -221,7 +228,7 @@ impl Sampler<'_> {
         if let [Some(Subject::Mirrored(topic))] = &question.subjects[..] {
             return ActivityAnswer {
                 now: vec![self.mirrored(topic)],
-                hour: Vec::new(),
+                ..ActivityAnswer::default()
             };
         }
         let clock = self.activity.node.clock();
@@ -233,7 +240,23 @@ impl Sampler<'_> {
         if is_stale {
             self.sample();
         }
-        self.recorder.answer(question, ms(clock.mono()))
+        ActivityAnswer {
+            topics: self.topics_of(question),
+            ..self.recorder.answer(question, ms(clock.mono()))
+        }
+    }
+
+    /// See [`ActivityAnswer::topics`].
+    fn topics_of(&self, question: &ActivityQuestion) -> Option<Vec<String>> {
+        let ([Some(Subject::Group(group))], Some(_)) =
+            (&question.subjects[..], question.hour_ahead_ms)
+        else {
+            return None;
+        };
+        let topics = (self.topics.get(group.as_str())).map_or(&[][..], Vec::as_slice);
+        let is_allowed = TOPICS_FORM.level() <= self.activity.node.view()?.image.level();
+        (is_allowed && topics.len() <= MAX_TOPICS)
+            .then(|| topics.iter().map(ToString::to_string).collect())
     }
 
     fn mirrored(&self, topic: &str) -> Option<Reading> {
@@ -285,6 +308,13 @@ impl Sampler<'_> {
             false => Reach::Node,
         };
         let groups = node.sources().groups.groups(reach);
+        self.topics.clear();
+        for group in &groups {
+            let same = group.offsets.chunk_by(|a, b| a.topic == b.topic);
+            let names = same.filter_map(|it| Some(Arc::clone(&it.first()?.topic)));
+            self.topics
+                .insert(Arc::clone(&group.group), names.collect());
+        }
         let groups = groups.into_iter().map(|group| {
             let lags = || group.offsets.iter().filter_map(|it| it.lag);
             let sample = GroupSample {

@@ -1,5 +1,7 @@
 //! Readings of the nodes as the API gives them.
 
+use std::collections::BTreeSet;
+
 use chronik_client::now_ms;
 use chronik_client::shape::Field;
 use chronik_client::shape::Shape::{Flag, Integer, List, Number, Object, OrNull, Table};
@@ -8,6 +10,9 @@ use serde_json::{Map, Value, json};
 use crate::Console;
 use crate::activity::{ActivityAnswers, ActivityQuestion, Reading, STEP_MS, Subject};
 use crate::call::{Input, merged};
+
+/// A figure that is not known. Its JSON is null.
+const UNKNOWN: f64 = f64::NAN;
 
 /// The names of a [`Reading`] of a node or a topic.
 pub(super) const TRAFFIC: &[Field] = fields! {
@@ -18,10 +23,10 @@ pub(super) const TRAFFIC: &[Field] = fields! {
 };
 /// The names of a [`Reading`] of a group.
 pub(super) const LAG: &[Field] = fields! {
-    has "lag_records": Number, "Records behind the committed offsets.";
-    has "lag_seconds": Number, "The age of the oldest of them.";
+    may "lag_records": Number, "Stored records behind the committed offsets. Null if it is not known, or may count a topic that the caller may not describe.";
+    may "lag_seconds": Number, "The age of the oldest of them, likewise.";
     has "members": Number, "Its members.";
-    has "partitions_not_counted": Number, "Partitions whose leader has not told their lag.";
+    may "partitions_not_counted": Number, "Partitions whose lag is not known, likewise.";
 };
 pub(super) const TRAFFIC_NOW: &[Field] = fields! {
     may "now": Object(&[TRAFFIC]), "Null if no node has told.";
@@ -44,24 +49,24 @@ const SERIES: &[Field] = fields! {
     has "series": Table(&List(&OrNull(&Number))), "For each name of now: 360 values, oldest first. Null before the last start of a node that has a share in it, and where a lag would leave out more partitions than now.";
 };
 
-/// The wanted page of a list, with the field `now` in each item, and the fields of `PAGE` and [`SILENT`].
+/// The wanted page of a list, each item with its field `now`, and the fields of `PAGE` and [`SILENT`].
 ///
-/// If the parameter `sort` is one of `names`, the nodes are asked about all items. Otherwise the items are in their order already, and
-/// only those of the page cost anything.
+/// If `sort` is one of `names`, the nodes are asked about all items. Otherwise the items are in their order already, and only those of
+/// the page cost anything.
 pub(super) fn sorted_page<T>(
     input: &Input,
     mut all: Vec<T>,
-    names: &[Field],
+    (names, sort): (&[Field], &str),
     ask: impl Fn(&[T]) -> Figures,
-    item: impl Fn(&T) -> Value,
-) -> Value {
+) -> (Vec<(T, Value)>, Value) {
     let is_reversed = input.flag("reverse");
-    let column = names.iter().position(|it| it.name == input.text("sort"));
+    let column = names.iter().position(|it| it.name == sort);
     let (figures, (shown, page)) = if let Some(column) = column {
         let figures = ask(&all);
         let sign: f64 = if is_reversed { 1.0 } else { -1.0 };
         let figure = |index| Some(sign * figures.reading(index)?.get(column)?);
-        let keys = (0..all.len()).map(|index| figure(index).unwrap_or(f64::INFINITY));
+        let known = |index| figure(index).filter(|it: &f64| !it.is_nan());
+        let keys = (0..all.len()).map(|index| known(index).unwrap_or(f64::INFINITY));
         let mut keyed = Vec::from_iter(keys.zip(all.into_iter().enumerate()));
         keyed.sort_by(|a, b| a.0.total_cmp(&b.0));
         let numbered = keyed.into_iter().map(|it| it.1).collect();
@@ -73,12 +78,8 @@ pub(super) fn sorted_page<T>(
         let (shown, page) = input.page(all);
         (ask(&shown), (shown.into_iter().enumerate().collect(), page))
     };
-    let items = (shown.iter()).map(|(index, it)| merged([item(it), figures.now(*index)]));
-    merged([
-        json!({ "items": Value::from_iter(items) }),
-        page,
-        figures.silent(),
-    ])
+    let items = (shown.into_iter()).map(|(index, it)| (it, figures.now(index)));
+    (items.collect(), merged([page, figures.silent()]))
 }
 
 /// What the nodes have said about some subjects.
@@ -88,6 +89,8 @@ pub(super) struct Figures {
     end_ms: i64,
     /// For each subject, whether it is a share group. Missing ones are none.
     are_shares: Vec<bool>,
+    /// The lags may count a topic that the caller may not describe.
+    hides_lag: bool,
 }
 
 impl Figures {
@@ -106,12 +109,22 @@ impl Figures {
             names,
             end_ms: now_ms + ahead_ms,
             are_shares: Vec::new(),
+            hides_lag: false,
         }
     }
 
     /// Says which of the subjects are share groups.
     pub(super) fn with_shares(self, are_shares: Vec<bool>) -> Self {
         Self { are_shares, ..self }
+    }
+
+    /// Leaves out the lags, unless all nodes say that none of these topics counts in them.
+    pub(super) fn without_topics(self, hidden: &BTreeSet<String>) -> Self {
+        let is_clear = |topics: &Vec<String>| !topics.iter().any(|it| hidden.contains(it));
+        let mut answers = self.answers.by_node.values();
+        let is_clear = answers.all(|it| it.topics.as_ref().is_some_and(is_clear));
+        let hides_lag = !hidden.is_empty() && !is_clear;
+        Self { hides_lag, ..self }
     }
 
     /// The field `now` of one subject.
@@ -177,11 +190,21 @@ impl Figures {
     fn joined(&self, subject: usize, readings: impl Iterator<Item = Reading>) -> Option<Reading> {
         let is_share = self.are_shares.get(subject) == Some(&true);
         let adds_up = [is_share, false, false, is_share].map(|it| it || !self.is_of_groups());
-        readings.reduce(|mut all, one| {
+        let all = readings.reduce(|mut all, one| {
             for ((all, one), adds_up) in all.iter_mut().zip(one).zip(adds_up) {
                 *all = if adds_up { *all + one } else { all.max(one) };
             }
             all
+        })?;
+        Some(match all {
+            [_, _, members, _] if self.hides_lag => [UNKNOWN, UNKNOWN, members, UNKNOWN],
+            // A part of the lag is a minimum, but 0 would say that nothing is unread.
+            [lag, _, members, not_counted]
+                if self.is_of_groups() && lag < 1.0 && not_counted > 0.0 =>
+            {
+                [UNKNOWN, UNKNOWN, members, not_counted]
+            }
+            _ => all,
         })
     }
 }

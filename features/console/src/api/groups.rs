@@ -8,12 +8,8 @@ use chronik_admin::groups::{
 };
 use chronik_client::shape::Shape::{Integer, List, Object, Text, Word};
 use chronik_client::shape::{Described, Field};
-use chronik_client::{
-    Client, EARLIEST, IfMissing, LATEST, Topic, offsets_at_once, parse_offset, parse_timestamp_ms,
-    parse_topic,
-};
+use chronik_client::{parse_offset, parse_timestamp_ms};
 use chronik_http::{Need, Problem};
-use chronik_model::PartitionIndex;
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, LAG, LAG_NOW, REVERSE, SILENT, sorted_page};
@@ -51,7 +47,7 @@ pub(crate) const LIST: Route = Route {
         SILENT,
         COMMAND,
         fields! {
-            has "items": List(&Object(&[ListedGroup::FIELDS, LAG_NOW])), "The groups.";
+            has "items": List(&Object(&[GroupLag::FIELDS, LAG_NOW])), "The groups.";
         },
     ],
     handler: Some(list),
@@ -140,29 +136,56 @@ pub(crate) const RESET: Route = Route {
         PAGE,
         COMMAND,
         fields! {
-            has "records_again": Integer, "Records that the group reads once more.";
-            has "records_skipped": Integer, "Records that it will not read.";
-            has "partitions_without_commit": Integer, "They are in neither sum: where the group would have begun depends on its consumers.";
+            has "records_to_read": Integer, "Stored records that the group gets after the reset.";
+            has "records_again": Integer, "Those of them that it has read, finished or cancelled before.";
+            has "records_skipped": Integer, "Unread, unfinished and waiting records that it will not get.";
+            has "partitions_without_commit": Integer, "They are in neither of these two sums: where the group would have begun depends on its consumers.";
             has "items": List(&Move::SHAPE), "Each partition.";
         },
     ],
     handler: Some(reset),
 };
 
+/// The lag in records is that of the command, which asks in the caller's name. The nodes' own figures give the rest.
 fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
-    let mut groups = groups::list(&mut call.client, &[])?;
+    let mut listed = groups::list(&mut call.client, &[])?;
     let part = call.input.text("q").to_lowercase();
-    groups.retain(|it| it.group.to_lowercase().contains(&part));
+    listed.retain(|it| it.group.to_lowercase().contains(&part));
+    let (is_by_lag, mut lags) = (call.input.text("sort") == "lag_records", Vec::new());
+    if is_by_lag {
+        lags = groups::lags(&mut call.client, listed, None)?.groups;
+        if call.input.flag("reverse") {
+            let known = lags.partition_point(|it| it.lag.is_some());
+            lags.rotate_left(known);
+        }
+        listed = lags.iter().map(|it| it.listed.clone()).collect();
+    }
+    let hidden = call.hidden_topics()?;
     let ask = |groups: &[ListedGroup]| {
         let subjects = groups.iter().map(|it| Subject::Group(it.group.clone()));
         let types = groups.iter().map(|it| it.r#type.as_deref());
         let are_shares = types.map(|it| it == Some(Group::SHARE)).collect();
-        Figures::ask(call.console, subjects.collect(), false).with_shares(are_shares)
+        Figures::ask(call.console, subjects.collect(), false)
+            .with_shares(are_shares)
+            .without_topics(&hidden)
     };
-    let page = sorted_page(&call.input, groups, LAG, ask, |it| json!(it));
-    let sort = (call.input.text("sort") == "lag_records").then(|| "lag".to_owned());
-    let command = Command::new("group list").option("sort", sort);
-    Ok(merged([page, command.fields()]))
+    let sort = if is_by_lag {
+        ""
+    } else {
+        call.input.text("sort")
+    };
+    let (shown, page) = sorted_page(&call.input, listed, (LAG, sort), ask);
+    if !is_by_lag {
+        let listed = shown.iter().map(|it| it.0.clone()).collect();
+        lags = groups::lags(&mut call.client, listed, None)?.groups;
+    }
+    let items = shown.into_iter().map(|(group, now)| {
+        let lag = lags.iter().find(|it| it.listed.group == group.group);
+        merged([json!(lag), now])
+    });
+    let items = json!({ "items": Value::from_iter(items) });
+    let command = Command::new("group list").option("sort", is_by_lag.then(|| "lag".to_owned()));
+    Ok(merged([items, page, command.fields()]))
 }
 
 fn of_topic(call: &mut Call<'_>) -> Result<Value, Problem> {
@@ -196,7 +219,8 @@ fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
         .on(&[&name])
         .fields();
     let figures = Figures::ask(call.console, vec![Subject::Group(name)], true)
-        .with_shares(vec![group.r#type == Group::SHARE]);
+        .with_shares(vec![group.r#type == Group::SHARE])
+        .without_topics(&call.hidden_topics()?);
     Ok(merged([
         json!(group),
         parts,
@@ -259,18 +283,13 @@ fn reset(call: &mut Call<'_>) -> Result<Value, Problem> {
         to,
         execute,
     )?;
-    let mut distances = Vec::new();
-    for of_topic in moves.chunk_by(|a, b| a.topic == b.topic) {
-        distances.extend(distances_in_topic(&mut call.client, of_topic));
-    }
-    let sum = |sign: i64| {
-        let distances = distances.iter().map(|it| it.saturating_mul(sign).max(0));
-        distances.fold(0, i64::saturating_add)
-    };
+    let sum =
+        |of: fn(&Move) -> Option<i64>| moves.iter().filter_map(of).fold(0, i64::saturating_add);
     let sums = json!({
-        "records_again": sum(-1),
-        "records_skipped": sum(1),
-        "partitions_without_commit": moves.len() - distances.len(),
+        "records_to_read": sum(|it| Some(it.to_read)),
+        "records_again": sum(|it| it.again),
+        "records_skipped": sum(|it| it.skipped),
+        "partitions_without_commit": moves.iter().filter(|it| it.again.is_none()).count(),
     });
     let (items, page) = call.input.page(moves);
     Ok(merged([
@@ -279,22 +298,4 @@ fn reset(call: &mut Call<'_>) -> Result<Value, Problem> {
         page,
         command.fields(),
     ]))
-}
-
-/// How many stored records each partition with a commit moves forward. Deleted and unwritten offsets do not count.
-fn distances_in_topic(client: &mut Client, moves: &[Move]) -> Vec<i64> {
-    let name = moves.first().map(|it| parse_topic(&it.topic));
-    let topic = name.and_then(|name| client.topic(&name.ok()?, IfMissing::Fail).ok());
-    let [starts, ends] = [EARLIEST, LATEST].map(|time| {
-        let ask = |it: &Topic| offsets_at_once(client, &it.name, &it.partitions, time);
-        topic.as_ref().map(ask).unwrap_or_default()
-    });
-    let distance = |it: &Move| {
-        let index = PartitionIndex(it.partition);
-        let start = starts.get(&index).map_or(0, |offset| offset.0);
-        let end = ends.get(&index).map_or(i64::MAX, |offset| offset.0);
-        let stored = |offset: i64| offset.min(end).max(start);
-        Some(stored(it.new).saturating_sub(stored(it.committed?)))
-    };
-    moves.iter().filter_map(distance).collect()
 }

@@ -183,8 +183,10 @@ fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
         all.sort_by_key(|it| Reverse(it.partitions.len()));
     }
     let ask = |it: &[Topic]| Figures::ask(call.console, it.iter().map(subject).collect(), false);
-    let item = |it: &Topic| merged([summary(call, it), tiered(call, it)]);
-    Ok(sorted_page(&call.input, all, TRAFFIC, ask, item))
+    let (shown, page) = sorted_page(&call.input, all, (TRAFFIC, call.input.text("sort")), ask);
+    let item = |(it, now): (Topic, Value)| merged([summary(call, &it), tiered(call, &it), now]);
+    let items = Value::from_iter(shown.into_iter().map(item));
+    Ok(merged([json!({ "items": items }), page]))
 }
 
 fn create(call: &mut Call<'_>) -> Result<Value, Problem> {

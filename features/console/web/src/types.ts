@@ -132,10 +132,11 @@ export interface Traffic {
 }
 
 export interface Lag {
-  lag_records: number;
-  lag_seconds: number;
+  lag_records: number | null;
+  lag_seconds: number | null;
   members: number;
-  partitions_not_counted: number;
+  /** Null if the lag may count a topic that is not for this person. */
+  partitions_not_counted: number | null;
 }
 
 export interface Figures<T> {
@@ -292,12 +293,13 @@ export interface Group {
   group: string;
   type: string | null;
   state: string | null;
+  lag: number | null;
+  deleted_unread: number | null;
   now: Lag | null;
 }
 
 export interface GroupDetail extends Group, Figures<Lag> {
   assignor: string;
-  lag: number;
   member_count: number;
   members: { member: string; client_id: string; host: string; partitions: number; active?: string[]; standby?: string[] }[];
   topics: string[];
@@ -308,6 +310,7 @@ export interface GroupDetail extends Group, Figures<Lag> {
     committed: number | null;
     end: number | null;
     lag: number | null;
+    deleted_unread: number | null;
     client_id: string | null;
     /** The rest is of share groups. */
     oldest_age_ms?: number | null;
@@ -347,6 +350,7 @@ export interface Client extends Record<"instance" | "client_id" | "software" | "
 }
 
 export interface Moves extends Done, Page<{ topic: string; partition: number; committed: number | null; new: number }> {
+  records_to_read: number;
   records_again: number;
   records_skipped: number;
   partitions_without_commit: number;

@@ -5,7 +5,7 @@ import { DeleteDialog, Dialog, Field, optionalNumber, type Values } from "../dia
 import { count, duration, NONE, number, ZONE } from "../format";
 import { Action, Card, type Column, Loaded, Missing, Note, Pager, Table, Title } from "../parts";
 import type { Done, GroupDetail, Moves } from "../types";
-import { GroupState } from "./groups";
+import { Behind, GroupState } from "./groups";
 import { CancelDialog, DeadLetterErrors, Queue, RedriveDialog } from "./queue";
 
 const TARGETS = {
@@ -67,20 +67,27 @@ export function GroupPage({ name }: { name: string }) {
 const Detail = ({ group, start, go }: { group: GroupDetail; start: number; go: (start: number) => void }) => (
   <>
     <p class="row dim">
-      <GroupState group={group} /> {count(group.lag, "record")} behind, {count(group.member_count, "member")}, {group.type} protocol
+      <GroupState group={group} /> {group.lag === null ? "lag unknown" : `${count(group.lag, "record")} behind`}, {count(group.member_count, "member")}, {group.type} protocol
       {group.assignor && `, assignor ${group.assignor}`}
     </p>
     <Missing nodes={group.not_answered} />
+    {!!group.deleted_unread && <Note tone="warn">Retention or a command has deleted {count(group.deleted_unread, "record")} that the group had not read.</Note>}
     <DeadLetterErrors group={group} />
     {!!group.now?.partitions_not_counted && (
       <Note tone="plain">
-        The charts leave out {count(group.now.partitions_not_counted, "partition")} whose lag the coordinator does not know: a leader does not answer, or an upgrade is not finalized.
+        The charts leave out {count(group.now.partitions_not_counted, "partition")} whose lag the coordinator does not know: the group has not committed there, a leader does not answer, or an upgrade is not finalized.
       </Note>
     )}
-    <div class="charts">
-      <Chart name="Lag in records" of={group} series="lag_records" format={number} color={1} />
-      <Chart name="Lag in time" of={group} series="lag_seconds" format={duration} color={3} />
-    </div>
+    {group.now?.partitions_not_counted === null ? (
+      <p class="dim">There are no charts, because they may count a topic that you may not describe.</p>
+    ) : (
+      group.total > 0 && (
+        <div class="charts">
+          <Chart name="Lag in records" of={group} series="lag_records" format={number} color={1} />
+          <Chart name="Lag in time" of={group} series="lag_seconds" format={duration} color={3} />
+        </div>
+      )
+    )}
     <Card title="Members">
       <Table
         name="Members"
@@ -111,7 +118,7 @@ const Offsets = ({ group, start, go }: { group: GroupDetail; start: number; go: 
         ["Partition", (it) => it.partition, "number"],
         ["Committed", (it) => number(it.committed), "number"],
         ["End", (it) => number(it.end), "number"],
-        ["Lag", (it) => number(it.lag), "number"],
+        ["Lag", (it) => <Behind of={it} />, "number"],
         ["Read by", (it) => it.client_id ?? NONE, "name"],
       ]}
     />
@@ -121,6 +128,7 @@ const Offsets = ({ group, start, go }: { group: GroupDetail; start: number; go: 
 
 function ResetDialog({ name, group, onClose }: { name: string; group?: GroupDetail; onClose: () => void }) {
   const [to, setTo] = useState("earliest");
+  const isShare = group?.type === "share";
   const send = (values: Values, query: string) => {
     const value = to === "timestamp" ? Date.parse(values("value")) : optionalNumber(values("value"));
     return call<Moves>("POST", url`groups/${name}/reset` + query, { to, value, topic: values("topic") || undefined });
@@ -129,13 +137,13 @@ function ResetDialog({ name, group, onClose }: { name: string; group?: GroupDeta
     <Dialog
       title={`Reset the offsets of ${name}`}
       verb="Reset"
-      preview={{ ask: (values) => send(values, "?dry_run=true&limit=10"), show: showMoves }}
-      isDangerous={(it) => it.records_skipped > 0}
+      preview={{ ask: (values) => send(values, "?dry_run=true&limit=10"), show: (it) => showMoves(it, isShare) }}
+      isDangerous={(it) => it.records_skipped > 0 || (isShare && it.records_again > 0)}
       submit={async (values) => [`Reset the offsets of ${name}.`, await send(values, "?limit=1")]}
       onClose={onClose}
     >
       {!!group?.member_count && <Note tone="warn">The group has members. Stop its consumers first, or the reset is refused.</Note>}
-      {group?.type === "share" && <p>The group forgets which later records it has finished, and how often it has delivered them.</p>}
+      {isShare && <p>The group forgets which later records it has finished, and how often it has delivered them.</p>}
       <div class="row even">
         <Field name="Topic">
           <select name="topic">
@@ -165,10 +173,11 @@ function ResetDialog({ name, group, onClose }: { name: string; group?: GroupDeta
   );
 }
 
-const showMoves = (moves: Moves) => (
+const showMoves = (moves: Moves, isShare: boolean) => (
   <>
-    <Note tone={moves.records_skipped || moves.partitions_without_commit ? "warn" : "plain"}>
-      In {count(moves.total, "partition")} the group reads {count(moves.records_again, "record")} again, and skips {number(moves.records_skipped)}.
+    <Note tone={moves.records_skipped || moves.partitions_without_commit || (isShare && moves.records_again) ? "warn" : "plain"}>
+      In {count(moves.total, "partition")} the group reads {count(moves.records_again, "record")} again, and skips {number(moves.records_skipped)}. It then has {count(moves.records_to_read, "record")} to
+      read.{isShare && " Those that it reads again were finished or cancelled, and those that it skips are unfinished or waiting."}
       {moves.partitions_without_commit > 0 && ` That leaves out ${count(moves.partitions_without_commit, "partition")} without a commit, where it will read nothing before the new offset.`}
     </Note>
     <Table

@@ -12,6 +12,15 @@ export const GroupState = ({ group: { state } }: { group: Listed }) => (
 
 const link = ({ group }: Listed) => <a href={url`#/groups/${group}`}>{visible(group) || '""'}</a>;
 
+/** In records. */
+export const Behind = ({ of: { lag, deleted_unread } }: { of: Pick<Group, "lag" | "deleted_unread"> }) => (
+  <>
+    {!!deleted_unread && <Badge tone="bad">{number(deleted_unread)} deleted unread</Badge>}
+    {!!deleted_unread && " "}
+    {lag === null ? <span class="dim">unknown</span> : number(lag)}
+  </>
+);
+
 const STATE_AND_TYPE: Column<Listed>[] = [
   ["State", (it) => <GroupState group={it} />],
   ["Type", (it) => it.type ?? NONE],
@@ -20,7 +29,7 @@ const STATE_AND_TYPE: Column<Listed>[] = [
 /** Who reads a topic. The node reads the offsets of all groups for this, so it is asked rarely. */
 export function TopicGroups({ name }: { name: string }) {
   const [{ start }, change] = listView({});
-  const groups = useRare<Page<Listed & { lag: number | null }> & Done & { groups_not_checked: number }>(url`topics/${name}/groups?start=${start}`);
+  const groups = useRare<Page<Listed> & Done & { groups_not_checked: number }>(url`topics/${name}/groups?start=${start}`);
   return (
     <Loaded polled={groups}>
       {(data) => (
@@ -36,7 +45,7 @@ export function TopicGroups({ name }: { name: string }) {
             name="Groups"
             rows={data.items}
             empty="No group that you may see reads this topic."
-            columns={[["Group", link, "name"], ["Lag in this topic", (it) => number(it.lag), "number"], ...STATE_AND_TYPE]}
+            columns={[["Group", link, "name"], ["Lag in this topic", (it) => <Behind of={it} />, "number"], ...STATE_AND_TYPE]}
           />
           <Pager start={start} total={data.total} go={(start) => change({ start })} />
           <CommandLine text={data.command} />
@@ -50,7 +59,7 @@ export function Groups() {
   const [{ q, sort, reverse, start }, change] = listView({ q: "", sort: "group", reverse: false });
   const path = url`groups?q=${q}&sort=${sort}&reverse=${reverse}&start=${start}`;
   const groups = usePoll<Page<Group> & { not_answered: number[] }>(path, undefined, sort === "group" ? REFRESH_MS : SORTED_MS);
-  const atLeast = (group: Group) => (group.now?.partitions_not_counted ? "at least " : "");
+  const age = ({ lag, now }: Group) => (!now?.lag_seconds && lag === null ? NONE : (now?.lag_seconds && now.partitions_not_counted ? "at least " : "") + duration(now?.lag_seconds));
   return (
     <>
       <Title text="Groups">
@@ -69,8 +78,8 @@ export function Groups() {
                 empty={q ? "No group has that in its name." : "There is no group that you may see."}
                 columns={[
                   ["Group", link, "name", "group"],
-                  ["Lag in records", (it) => atLeast(it) + number(it.now?.lag_records), "number", "lag_records"],
-                  ["Lag in time", (it) => atLeast(it) + duration(it.now?.lag_seconds), "number", "lag_seconds"],
+                  ["Lag in records", (it) => <Behind of={it} />, "number", "lag_records"],
+                  ["Lag in time", age, "number", "lag_seconds"],
                   ...STATE_AND_TYPE,
                   ["Members", (it) => number(it.now?.members), "number", "members"],
                 ]}

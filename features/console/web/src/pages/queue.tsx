@@ -43,7 +43,7 @@ export const Queue = ({ group, start, go }: { group: GroupDetail; start: number;
           ["Partition", (it) => it.partition, "number"],
           ["Start", (it) => number(it.committed), "number"],
           ["End", (it) => number(it.end), "number"],
-          ["Lag", (it) => number(it.lag), "number"],
+          ["Lag", (it) => (it.lag === null ? "unknown" : number(it.lag)), "number"],
           ["Oldest", (it) => time(it.oldest_age_ms), "number"],
           ["Held", (it) => number(it.held), "number"],
           ["Delayed", (it) => number(it.delayed), "number"],
