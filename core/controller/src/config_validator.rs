@@ -294,6 +294,8 @@ pub fn controller_settings(static_broker: &BTreeMap<String, String>) -> Controll
         initial_level: initial.map_or(Level::NEWEST, Level).min(Level::NEWEST),
         num_partitions: broker.num_partitions,
         default_replication_factor: broker.default_replication_factor,
+        omits_replication_factor: !static_broker.contains_key("default.replication.factor"),
+        omits_min_isr: !static_broker.contains_key("min.insync.replicas"),
         offsets_replication_factor: broker.groups.offsets_topic_replication_factor,
         transactions_replication_factor: broker.transactions.topic_replication_factor,
         shares_replication_factor: broker.shares.topic_replication_factor,

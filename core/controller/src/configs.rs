@@ -2,12 +2,13 @@
 
 use chronik_model::config::{Subscription, is_state_key};
 use chronik_model::schema_ids::FLOOR_KEY;
-use chronik_model::{ErrorCode, NodeId, Principal};
+use chronik_model::{ErrorCode, Principal};
 
 use crate::config_history::{ChangedKey, KEYS_PER_CHANGE, topic_id_of};
 use crate::controller::{Context, Outcome};
 use crate::image::{ConfigMap, MIN_INSYNC_REPLICAS};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
+use crate::replication_defaults::ReplicationDefaults;
 use crate::request::{
     AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ConfigScope, ControllerReply,
     RequestError, ResourceChanges,
@@ -73,7 +74,12 @@ fn alter(
     match target {
         ConfigTarget::Topic(_) => validator.topic_as_a_whole(&altered).map_err(invalid)?,
         ConfigTarget::Broker(node_id) => {
-            keep_min_isr_shared(context, node_id, &mut altered).map_err(invalid)?;
+            if node_id.is_none() {
+                let defaults = ReplicationDefaults::of(context.settings, context.image);
+                defaults.alter(current, &request.changes, &mut altered);
+            } else {
+                check_min_isr_is_shared(context, &altered).map_err(invalid)?;
+            }
             validator.broker_as_a_whole(context.image, node_id, &altered)?;
         }
         ConfigTarget::Group(_) => validator.group(&altered).map_err(invalid)?,
@@ -162,23 +168,14 @@ fn check_unchanged(
     Ok(())
 }
 
-/// In a cluster `min.insync.replicas` is one value for all brokers. Removing it brings back that of the controller's file.
-fn keep_min_isr_shared(
-    context: &Context<'_>,
-    node_id: Option<NodeId>,
-    altered: &mut ConfigMap,
-) -> Result<(), String> {
-    match (context.settings.failover, node_id) {
-        (Some(_), Some(_)) if altered.contains_key(MIN_INSYNC_REPLICAS) => Err(format!(
+/// In a cluster `min.insync.replicas` is one value for all brokers.
+fn check_min_isr_is_shared(context: &Context<'_>, of_broker: &ConfigMap) -> Result<(), String> {
+    if context.settings.failover.is_some() && of_broker.contains_key(MIN_INSYNC_REPLICAS) {
+        return Err(format!(
             "{MIN_INSYNC_REPLICAS} can not be set for one broker: set it for all brokers, or for a topic"
-        )),
-        (Some(settings), None) => {
-            let entry = altered.entry(MIN_INSYNC_REPLICAS.to_owned());
-            entry.or_insert_with(|| settings.min_insync_replicas.to_string());
-            Ok(())
-        }
-        (Some(_) | None, _) => Ok(()),
+        ));
     }
+    Ok(())
 }
 
 /// Whose overrides, and what they are.

@@ -47,7 +47,7 @@ pub struct FailoverSettings {
     pub recovery_timeout: Duration,
     /// `leader.imbalance.check.interval.seconds`; `None` without `auto.leader.rebalance.enable`.
     pub rebalance_interval: Option<Duration>,
-    /// `min.insync.replicas` that a new cluster starts with.
+    /// `min.insync.replicas` in the settings of the start.
     pub min_insync_replicas: usize,
     /// `unclean.leader.election.enable`, where the metadata does not set it.
     pub unclean_leader_election: bool,

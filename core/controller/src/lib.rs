@@ -43,6 +43,7 @@ mod record;
 mod registry;
 mod replay;
 mod replica_room;
+mod replication_defaults;
 mod reply_codec;
 mod request;
 mod request_codec;

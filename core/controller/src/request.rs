@@ -312,6 +312,10 @@ pub struct ControllerSettings {
     pub num_partitions: i32,
     /// `default.replication.factor`.
     pub default_replication_factor: i16,
+    /// The settings of the start do not have that key.
+    pub omits_replication_factor: bool,
+    /// They do not have `min.insync.replicas`.
+    pub omits_min_isr: bool,
     /// `offsets.topic.replication.factor`.
     pub offsets_replication_factor: i16,
     /// `transaction.state.log.replication.factor`.
@@ -339,6 +343,8 @@ impl Default for ControllerSettings {
         Self {
             num_partitions: 1,
             default_replication_factor: 1,
+            omits_replication_factor: false,
+            omits_min_isr: false,
             offsets_replication_factor: 3,
             transactions_replication_factor: 3,
             shares_replication_factor: 3,

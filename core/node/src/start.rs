@@ -185,8 +185,11 @@ impl Start {
         if let Some(cluster_id) = heritage.cluster_id() {
             cluster_id.clone_into(&mut self.identity.cluster_id);
         }
-        let in_sync = failover_settings(&self.settings).min_insync_replicas;
-        let Some(snapshot) = heritage.first_of_cluster(&own, seed(self.incarnation), in_sync)
+        let settings = ControllerSettings {
+            failover: Some(failover_settings(&self.settings)),
+            ..controller_settings(&self.settings)
+        };
+        let Some(snapshot) = heritage.first_of_cluster(&own, seed(self.incarnation), &settings)
         else {
             return Ok(metadata);
         };

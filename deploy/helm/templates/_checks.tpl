@@ -88,8 +88,8 @@ to give. So does a tag that is deployed, because --reuse-values makes a float of
     {{- fail (printf "config: %s has a character beyond ASCII: pass the value in extraEnv, and write ${env:NAME} here" $key) -}}
   {{- end -}}
 {{- end -}}
-{{- $factor := get $config "default.replication.factor" | default 1 | int -}}
-{{- $inSync := get $config "min.insync.replicas" | default 1 | int -}}
+{{- $factor := get $config "default.replication.factor" | default 3 | int -}}
+{{- $inSync := get $config "min.insync.replicas" | default 2 | int -}}
 {{- if gt $factor (int .Values.replicas) -}}
   {{- fail (printf "config: default.replication.factor is %d with %d nodes: lower it, or raise replicas" $factor (int .Values.replicas)) -}}
 {{- else if ge $inSync $factor -}}

@@ -24,6 +24,11 @@ pub(super) fn restore_defaults(
     }
     let is_alone = plan.is_alone(cluster)?;
     let (present, _) = cluster.settings(Owner::AllBrokers)?;
+    let (_, brokers) = cluster.introduce()?;
+    // No topic could be created with such a default.
+    let needs_more = |key: &str, value: &str| {
+        key == "default.replication.factor" && value.parse().is_ok_and(|it: usize| it > brokers)
+    };
     let mut notes = Vec::new();
     // The floor of schema ids comes back with a gap.
     let defaults = plan.snapshot.cluster_settings.iter();
@@ -32,6 +37,7 @@ pub(super) fn restore_defaults(
             Some(own) if own == value => None,
             Some(own) => Some(format!("this cluster has {own}")),
             None if !is_alone => Some("this cluster has other topics".to_owned()),
+            None if needs_more(key, value) => Some("this cluster has fewer brokers".to_owned()),
             None => {
                 let set = cluster.set(
                     Owner::AllBrokers,

@@ -70,6 +70,7 @@ impl Controller {
                 self.propose(encode_batch(&records), &records, out);
             }
         }
+        self.follow_defaults(out);
         // The predecessor may have fenced a broker, and died before it had changed all partitions.
         self.supervise(out);
         for heartbeat in std::mem::take(&mut self.early_heartbeats).into_values() {

@@ -3,14 +3,16 @@
 use chronik_model::{Level, NodeId, mutant};
 
 use super::{Controller, index_of};
+use crate::configs::{NO_CONFIGS, difference};
 use crate::consensus::LogPosition;
 use crate::controller_io::ControllerOutput;
 use crate::features::TransactionVersion;
-use crate::image::MIN_INSYNC_REPLICAS;
+use crate::image::ConfigMap;
 use crate::members::steering::{Health, Step, admit, next_step};
 use crate::members::{MAX_MEMBERS, Member, Members, Roles};
 use crate::peer_message::PeerMessage;
-use crate::record::{ConfigSet, ConfigTarget, DirectoryId, MetadataRecord, encode_batch};
+use crate::record::{ConfigTarget, DirectoryId, MetadataRecord, encode_batch};
+use crate::replication_defaults::ReplicationDefaults;
 use crate::request::ControllerReply;
 
 impl Controller {
@@ -79,14 +81,32 @@ impl Controller {
             MetadataRecord::ClusterCreated { cluster_id },
             MetadataRecord::TransactionVersion(TransactionVersion::NEWEST),
         ]);
-        records.extend(self.config.settings.failover.map(|settings| {
-            MetadataRecord::ConfigSet(ConfigSet {
-                target: ConfigTarget::Broker(None),
-                key: MIN_INSYNC_REPLICAS.to_owned(),
-                value: Some(settings.min_insync_replicas.to_string()),
-            })
-        }));
+        if self.config.settings.failover.is_some() {
+            let mut defaults = ConfigMap::new();
+            ReplicationDefaults::new(&self.config.settings, self.seats(), level)
+                .begin(&mut defaults);
+            records.extend(defaults_set(NO_CONFIGS, &defaults));
+        }
         records
+    }
+
+    /// Stores the defaults of replication that follow from this node's file and from the members.
+    pub(super) fn follow_defaults(&mut self, out: &mut Vec<ControllerOutput>) {
+        let Some(active) = &mut self.active else {
+            return;
+        };
+        let stored = active.pending.broker_configs(None).unwrap_or(NO_CONFIGS);
+        let mut wanted = stored.clone();
+        ReplicationDefaults::of(&self.config.settings, &active.pending).follow(&mut wanted);
+        let records = defaults_set(stored, &wanted);
+        if records.is_empty() {
+            return;
+        }
+        if let Some(failover) = &mut active.failover {
+            failover.note_configs(&records);
+        }
+        self.propose(encode_batch(&records), &records, out);
+        self.supervise(out);
     }
 
     pub(super) fn introduce(&mut self, node: Member, level: Level) {
@@ -123,6 +143,7 @@ impl Controller {
                 }
                 let records = [MetadataRecord::Members(next)];
                 self.propose(encode_batch(&records), &records, out);
+                self.follow_defaults(out);
             }
             Some(Step::HandOver) => {
                 let heirs = members
@@ -175,3 +196,9 @@ impl Controller {
 const SILENT_MS: u64 = 1_000;
 /// A learner that lacks no more committed entries has caught up: on a busy cluster it always lacks a few.
 const NEAR_ENTRIES: u64 = 8;
+
+/// The records that change the settings of all brokers.
+fn defaults_set(stored: &ConfigMap, wanted: &ConfigMap) -> Vec<MetadataRecord> {
+    let sets = difference(&ConfigTarget::Broker(None), stored, wanted);
+    sets.into_iter().map(MetadataRecord::ConfigSet).collect()
+}

@@ -14,8 +14,10 @@ use crate::consensus::{ConsensusSnapshot, Recovered};
 use crate::controller::{load, replay};
 use crate::controller_io::OpenError;
 use crate::delta::MetadataDelta;
-use crate::image::{MIN_INSYNC_REPLICAS, MetadataImage, PartitionImage};
+use crate::image::{MetadataImage, PartitionImage};
 use crate::record::{DirectoryId, decode_batch};
+use crate::replication_defaults::ReplicationDefaults;
+use crate::request::ControllerSettings;
 use crate::snapshot::encode_snapshot;
 
 /// All metadata of a data directory, committed or not.
@@ -78,16 +80,14 @@ impl Heritage {
         mut self,
         own: &Member,
         origin: u64,
-        min_insync_replicas: usize,
+        settings: &ControllerSettings,
     ) -> Option<ConsensusSnapshot> {
         self.cluster_id()?;
         if self.image.members.is_some() || self.image.brokers().any(|it| it.directory.is_some()) {
             return None;
         }
-        let defaults = self.image.broker_configs.entry(None).or_default();
-        defaults
-            .entry(MIN_INSYNC_REPLICAS.to_owned())
-            .or_insert_with(|| min_insync_replicas.to_string());
+        let defaults = ReplicationDefaults::of(settings, &self.image);
+        defaults.begin(self.image.broker_configs.entry(None).or_default());
         Some(self.begin(Members::first(origin, vec![own.voting(true)])))
     }
 

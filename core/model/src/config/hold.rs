@@ -65,6 +65,7 @@ pub fn is_state_key(name: &str) -> bool {
         TopicHold::TIMESTAMP,
         TopicTable::ID,
         TopicTable::FLUSH,
+        super::UNSET_DEFAULTS,
     ]
     .contains(&name)
 }

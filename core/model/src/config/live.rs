@@ -2,12 +2,25 @@
 //!
 //! A live value outlasts every restart. So one with which nobody could reach the broker, and change it back, is refused.
 
+use std::collections::BTreeMap;
+
 use super::layers::lookup;
 use super::{BrokerConfig, ConfigError, ConfigSource, Counts, Layers, broker_key, topic_keys};
 
 const MEMORY: &str = "chronik.memory.bytes";
 /// Stands among the values of the start if the process has chosen `chronik.memory.bytes` there, and nobody has set it.
 pub const MEMORY_IS_DERIVED: &str = "chronik.memory.bytes is derived";
+
+/// Stands among the settings of all brokers. It lists the keys whose values there the controller chooses, as no request has
+/// set them.
+pub const UNSET_DEFAULTS: &str = "chronik.unset.defaults";
+
+/// Whether [`UNSET_DEFAULTS`] lists this key.
+#[must_use]
+pub fn is_unset_default(of_all: &BTreeMap<String, String>, key: &str) -> bool {
+    let names = of_all.get(UNSET_DEFAULTS);
+    names.is_some_and(|it| it.split(',').any(|name| name == key))
+}
 
 /// A value of the start that does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -181,8 +194,6 @@ const ORDERS: [(&str, i64, &str); 6] = [
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::config::TopicConfig;
 

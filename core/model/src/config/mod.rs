@@ -48,8 +48,8 @@ pub use hold::{TopicHold, is_state_key};
 pub use key::{ConfigKey, ConfigType, Counts, Effect, Synonym, Unit, UpdateMode, Validator};
 pub use layers::{ConfigSource, Layers};
 pub use live::{
-    MEMORY_IS_DERIVED, Overruled, check_live_values, is_one_for_a_cluster, max_request_bytes,
-    overruled,
+    MEMORY_IS_DERIVED, Overruled, UNSET_DEFAULTS, check_live_values, is_one_for_a_cluster,
+    is_unset_default, max_request_bytes, overruled,
 };
 pub use needs::{unmet_need, unmet_need_of_broker};
 pub use partition_spec::{PartitionTerm, Transform};

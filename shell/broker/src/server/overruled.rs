@@ -1,7 +1,7 @@
 //! Tells at the start which of its settings do not count, because a value was set while brokers ran.
 
 use chronik_model::calendar;
-use chronik_model::config::{ConfigSource, Layers, Overruled, overruled};
+use chronik_model::config::{ConfigSource, Layers, Overruled, is_unset_default, overruled};
 use chronik_node::{ClusterView, ConfigResource};
 use chronik_runtime::log;
 use chronik_settings::ServerConfig;
@@ -30,6 +30,11 @@ fn line(
         source,
     }: Overruled<'_>,
 ) -> String {
+    if is_unset_default(view.layers().dynamic_default, by) {
+        return format!(
+            "{key} is {value} in this cluster, which takes it from the settings of its controller: give all controllers the value of this node"
+        );
+    }
     let node = (source == ConfigSource::DynamicBroker).then_some(view.node_id);
     let flag = node.map_or_else(
         || "--broker-default".to_owned(),
