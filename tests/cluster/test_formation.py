@@ -16,8 +16,6 @@ from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 
-PATIENT = {"formation.timeout.ms": "-1"}
-
 
 def listens(port: int) -> bool:
     try:
@@ -28,7 +26,6 @@ def listens(port: int) -> bool:
 
 
 def spawn_until_it_asks(node: Node) -> None:
-    node.properties |= PATIENT
     node.spawn()
     wait_until("the raft listener", PATIENCE_S, lambda: listens(node.port_of("raft")))
 
@@ -65,6 +62,22 @@ def test_two_form_a_cluster_and_the_third_votes_when_it_comes(cluster: Cluster, 
     wait_for_quorum(late, cluster.nodes, 3)
     present.nodes[0].kill9()
     cluster.wait_in_sync("t", present.nodes[1:])
+    cluster.kill9()
+
+
+def test_two_wiped_nodes_wait_for_the_third_which_has_the_data(cluster: Cluster):
+    cluster.start().stop()
+    *wiped, third = cluster.nodes
+    for node in wiped:
+        shutil.rmtree(node.data_dir)
+        node.log_path.unlink()
+        node.spawn()
+
+    for node in wiped:
+        said = node.wait_for_line("waiting for node 3 at")
+        assert "A new cluster needs all listed nodes" in said[-1] and not listens(node.port)
+    third.spawn()
+    wiped[0].wait_for_line(cluster_id(third))
     cluster.kill9()
 
 

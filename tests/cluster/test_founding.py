@@ -50,14 +50,6 @@ def test_no_cluster_is_founded_beside_a_node_that_is_paused(cluster: Cluster):
     cluster.kill9()
 
 
-def test_under_kubernetes_a_majority_waits_for_the_rest(cluster: Cluster, monkeypatch):
-    monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
-    for node in cluster.nodes[:2]:
-        node.spawn()
-    assert outcome(cluster.nodes[0], "needs all listed nodes") == "needs all listed nodes"
-    cluster.start()
-
-
 def test_both_sides_of_a_split_say_which_has_the_data(cluster: Cluster):
     wiped, keeper = wipe_two(cluster)
     keeper.stop()

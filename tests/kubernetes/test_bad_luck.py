@@ -10,7 +10,7 @@ from kubernetes.release import NAME, WAIT, Release
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.root]
 
-# More than the default of formation.timeout.ms outside of Kubernetes.
+# Long enough for empty nodes to form a cluster, if they would.
 FOUNDING_S = 15
 UNINSTALL_S = 60
 

@@ -5,14 +5,13 @@
 //! | name one cluster | joins it |
 //! | name two | joins none |
 //! | of all have the same list and no cluster | takes part in the first election |
-//! | of a majority have said so for the whole timeout, and no other listed node shows a sign of life | the same |
+//! | of a majority have said so for the whole timeout, if there is one, and no other listed node shows a sign of life | the same |
 //!
 //! The voters of that election are the whole list, absent nodes included. Nobody founds anything alone: a cluster begins with
 //! the first entry that a majority of the list commits, and Raft allows one such entry.
 //!
-//! A single founder would briefly have the only copy, and waiting for all nodes would let one wrong
-//! name block the start. The price is that a majority of empty disks forms a second cluster while
-//! the nodes with data are down.
+//! A single founder would briefly have the only copy. By default there is no timeout: with one, a majority of empty disks
+//! forms a second cluster while the nodes with data are down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,9 +19,6 @@ use std::time::Duration;
 use chronik_controller::{Hello, Member, Members, PeerAddress, Roles, Standing};
 use chronik_model::rng::Rng;
 use chronik_model::{IntoBTree, Mono, NodeId};
-
-/// The default of `formation.timeout.ms`.
-pub const FORMATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What a node of a cluster is started with.
 #[derive(Debug, Clone, PartialEq, Eq)]

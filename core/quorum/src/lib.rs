@@ -33,7 +33,7 @@ use chronik_messages::{
 };
 use chronik_model::{ErrorCode, Level, Mono, NodeId, Now, Offset, mutant};
 
-pub use formation::{ClusterStart, FORMATION_TIMEOUT, Formation, Listed};
+pub use formation::{ClusterStart, Formation, Listed};
 use level::Mark;
 use member::Member;
 use publications::Publications;

@@ -10,7 +10,6 @@ use chronik_node::{ClusterStart, Listed, MAX_MEMBERS, PeerAddress, Roles};
 
 use super::cluster_file::{Addresses, ListedNode, Parsed};
 use super::failure::ConfigFailure;
-use super::settings::{Origin, Setting, Settings};
 use super::{Given, HostPort, Listener, kraft, parsed};
 
 const TIMEOUT: &str = "formation.timeout.ms";
@@ -71,17 +70,6 @@ impl ClusterConfig {
             timeout: self.timeout,
             founds: self.founds,
         }
-    }
-}
-
-/// Makes founders wait for their whole list, unless the settings say otherwise. A pod that is away has no name and
-/// refuses nothing, whether its volume has data or not.
-pub(super) fn wait_under_kubernetes(settings: &mut Settings, variables: &[(String, String)]) {
-    const MARK: &str = "KUBERNETES_SERVICE_HOST";
-    let is_pod = variables.iter().any(|it| it.0 == MARK && !it.1.is_empty());
-    if is_pod && settings.text(TIMEOUT).is_none() {
-        let origin = Origin::Environment(MARK.to_owned());
-        settings.set(Setting::new(TIMEOUT, "-1", origin));
     }
 }
 

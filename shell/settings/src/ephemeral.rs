@@ -7,10 +7,9 @@ use crate::{ConfigFailure, ServerConfig, ServerFlags};
 pub const EPHEMERAL_HOST: &str = "127.0.0.1";
 
 /// Groups form and change without waiting, and many servers fit on one machine.
-const DEFAULTS: [(&str, &str); 9] = [
+const DEFAULTS: [(&str, &str); 8] = [
     ("chronik.cores", "1"),
     ("chronik.journal.bytes", "33554432"),
-    ("formation.timeout.ms", "-1"),
     ("group.consumer.assignment.interval.ms", "0"),
     ("group.consumer.heartbeat.interval.ms", "500"),
     ("group.consumer.min.heartbeat.interval.ms", "500"),

@@ -124,18 +124,12 @@ fn what_a_failed_template_leaves_is_refused() {
 }
 
 #[test]
-fn under_kubernetes_founders_wait_for_their_whole_list() {
-    let timeout = |rest: &str, variable: &str| {
+fn founders_wait_for_their_whole_list() {
+    let timeout = |rest: &str| {
         let text = format!("controller.quorum.voters=1@a:1,2@b:1\n{rest}");
-        let config = on_a_pod(&text, &[(variable.to_owned(), "a".to_owned())]);
-        let timeout = config.unwrap().cluster.unwrap().timeout;
+        let timeout = on_a_pod(&text, &[]).unwrap().cluster.unwrap().timeout;
         timeout.map(|it| it.as_millis())
     };
-    assert_eq!(timeout("", "HOME"), Some(10_000));
-    assert_eq!(chronik_node::FORMATION_TIMEOUT.as_millis(), 10_000);
-    assert_eq!(timeout("", "KUBERNETES_SERVICE_HOST"), None);
-    assert_eq!(
-        timeout("formation.timeout.ms=5", "KUBERNETES_SERVICE_HOST"),
-        Some(5)
-    );
+    assert_eq!(timeout(""), None);
+    assert_eq!(timeout("formation.timeout.ms=5"), Some(5));
 }

@@ -342,7 +342,6 @@ fn fill(
         settings.set(listeners);
     }
     listeners::fill_in_host(settings, world);
-    cluster::wait_under_kubernetes(settings, world.variables);
     let mut failure = ConfigFailure::default();
     let unset = templates::check_empty(settings, &environment.unset, has_peers, &mut failure);
     environment.warnings.extend(unset);

@@ -97,8 +97,8 @@ config_keys! { PROCESS:
         "More host names under which callers may reach the console and the ports for search, registry and REST, such as that of a load balancer.";
     "console.localhost.trust.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Trusts callers of the console and of the ports for search, registry and REST on localhost. Set it to false behind a proxy or sidecar on the same machine.";
-    "formation.timeout.ms" Long ["10000"] between(-1, MOST_MS), ReadOnly Honoured
-        "Milliseconds that a majority of the listed nodes waits for the rest before it forms a new cluster. -1 waits for all, and is the default under Kubernetes.";
+    "formation.timeout.ms" Long ["-1"] between(-1, MOST_MS), ReadOnly Honoured
+        "Milliseconds that a majority of the listed nodes waits for the rest before it forms a new cluster. -1 waits for all. With a timeout, wiped nodes form a second cluster while those with data are down.";
     "log.format" String ["auto"] Validator::OneOf(LOG_FORMATS), ReadOnly Honoured
         "Format of the server's log on stderr; auto is text on a terminal and JSON elsewhere.";
     "log.level" String ["info"] ANY, ReadOnly Honoured

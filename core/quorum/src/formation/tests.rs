@@ -4,6 +4,8 @@ use chronik_controller::DirectoryId;
 
 use super::*;
 
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(10);
+
 fn address(id: u8) -> PeerAddress {
     PeerAddress {
         host: format!("n{id}"),

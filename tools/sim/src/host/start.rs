@@ -1,11 +1,11 @@
 //! From a disk to a broker that asks to be registered.
 
+use std::time::Duration;
+
 use chronik_model::ids::base64_url;
 use chronik_model::rng::Rng;
 use chronik_model::{Level, NodeId, Now};
-use chronik_node::{
-    ClusterStart, Endpoint, FORMATION_TIMEOUT, Identity, Listed, PeerAddress, Roles, Start, Started,
-};
+use chronik_node::{ClusterStart, Endpoint, Identity, Listed, PeerAddress, Roles, Start, Started};
 use chronik_storage::Disk;
 use chronik_storage::disk::{DiskErrorKind, replace_file};
 use chronik_storage::journal::ring::{RING_DIRECTORY, ring_path};
@@ -222,3 +222,6 @@ fn check_ring(disk: &mut dyn Disk, meta: &MetaProperties) -> Result<(), String> 
     }
     Ok(())
 }
+
+/// A run may lose a node before its cluster has formed.
+const FORMATION_TIMEOUT: Duration = Duration::from_secs(10);
