@@ -40,7 +40,7 @@ def for_zookeeper(node_id: int) -> dict[str, str]:
 
 @pytest.mark.parametrize("node_id", [0, 1, 2])
 def test_none_of_three_brokers_for_zookeeper_begins_a_cluster_of_its_own(new_broker, node_id: int):
-    broker = new_broker(properties=for_zookeeper(node_id))
+    broker = new_broker(properties=for_zookeeper(node_id) | {"offsets.topic.replication.factor": "1"})
 
     assert broker.refused_start() == EX_CONFIG
 
@@ -74,12 +74,6 @@ def test_brokers_that_have_run_alone_do_not_pass_for_one_cluster(start_broker):
     for broker in brokers.values():
         (finding,) = findings(broker.bootstrap)
         assert "a cluster of its own" in finding and "never merge" in finding
-
-
-def test_a_single_broker_for_zookeeper_starts_with_a_warning(start_broker):
-    broker = start_broker(for_zookeeper(0) | {"offsets.topic.replication.factor": "1"})
-
-    broker.wait_for_line("WARN", "zookeeper.connect has no effect", VOTERS)
 
 
 @pytest.mark.gate

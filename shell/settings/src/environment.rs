@@ -10,7 +10,6 @@ mod escapes;
 use std::io;
 use std::path::{Path, PathBuf};
 
-pub(super) use self::bitnami::is_source as is_of_bitnami;
 use super::Advertise;
 use super::failure::ConfigFailure;
 use super::listeners::items;

@@ -42,7 +42,7 @@ config_keys! { PROCESS:
     "chronik.removed.exit.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Ends the process of a node that was removed from its cluster. With false it stays up and ready without serving, for supervisors that would start it again.";
     "chronik.standalone.enable" Boolean ["false"] ANY, ReadOnly Honoured
-        "Lets a new server start alone, although it has zookeeper.connect and its settings seem to be for one of several brokers.";
+        "Lets a new server start alone, although it has zookeeper.connect, with which Kafka's brokers found each other.";
     "chronik.table.catalog.credential" Password [] ANY, ReadOnly Honoured
         "OAuth client of the outside catalog, as id:secret.";
     "chronik.table.catalog.google.project" String [] ANY, ReadOnly Honoured

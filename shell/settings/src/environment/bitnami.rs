@@ -25,7 +25,7 @@ pub(super) fn key(usual: &str) -> String {
 }
 
 /// Whether a setting is from a variable with the prefix.
-pub(crate) fn is_source(setting: &Setting) -> bool {
+pub(super) fn is_source(setting: &Setting) -> bool {
     matches!(&setting.origin, Origin::Environment(name) if name.starts_with(PREFIX))
 }
 
