@@ -94,6 +94,15 @@ def test_a_misspelt_key_of_a_listener_is_refused(new_broker):
     assert "did you mean listener.name.plaintext.max.connections?" in refusal(broker)
 
 
+@pytest.mark.parametrize("name", ["KAFKA_LOG_RETENTION_HOUR", "CHRONIK_LOG_RETENTON_MS", "KAFKA_RETENTION_MS"])
+def test_a_misspelt_variable_is_refused(new_broker, name: str):
+    broker = new_broker()
+    broker.variables[name] = "-1"
+
+    assert broker.refused_start() == 78
+    assert name in broker.tail(1) and "log.retention." in broker.tail(1)
+
+
 def test_the_directory_of_a_kafka_is_not_touched(new_broker):
     broker = new_broker()
     broker.data_dir.mkdir()

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use super::Advertise;
 use super::failure::ConfigFailure;
 use super::listeners::items;
-use super::settings::{Origin, Setting, Settings, is_known, unknown};
+use super::settings::{Origin, Setting, Settings, is_known, near_miss, unknown};
 
 /// What the environment says.
 #[derive(Debug, Default)]
@@ -48,8 +48,8 @@ pub(super) struct Environment {
 /// behind `_FILE`.
 ///
 /// # Errors
-/// A value of ours can not be read. Unknown variables are only warned of: the environment belongs
-/// to others as well.
+/// A value of ours can not be read, or a name is nearly one of ours. Other unknown variables are only warned of: the
+/// environment belongs to others as well.
 pub(super) fn read(
     variables: &[(String, String)],
     read_file: &dyn Fn(&Path) -> io::Result<Vec<u8>>,
@@ -223,6 +223,13 @@ fn general(
         environment.settings.push(setting);
     } else {
         let key = keys(name).pop().unwrap_or_default();
+        // With the prefix, any short word would resemble `chronik.cores`.
+        let mut meant = keys(name).into_iter().filter(|_| key.contains('.'));
+        if let Some(reason) =
+            near_miss(&key, value).or_else(|| meant.find_map(|it| near_miss(&it, value)))
+        {
+            return Err(reason);
+        }
         let warning = unknown(&Setting::new(&key, value, origin), "it has no effect");
         environment.warnings.push(warning);
     }
@@ -451,9 +458,9 @@ mod tests {
                 "{warning}"
             );
         };
-        check("KAFKA_NUM_PARTITION", "did you mean num.partitions?");
-        check("CHRONIK_NUM_PARTITION", "did you mean num.partitions?");
+        check("KAFKA_BOOTSTRAP_SERVERS", "it has no effect");
         check("KAFKA_CREATE_TOPICS", "chronik topic create");
+        check("CHRONIK_HOME", "it has no effect");
         check("KAFKA_COLOUR", "it has no effect");
     }
 
@@ -466,6 +473,9 @@ mod tests {
                 "{message}"
             );
         };
+        check("KAFKA_LOG_RETENTION_HOUR", "-1", "log.retention.hours?");
+        check("CHRONIK_NUM_PARTITION", "3", "did you mean num.partitions?");
+        check("KAFKA_RETENTION_MS", "-1", "is log.retention.ms");
         check("CHRONIK_KAFKA_PORT", "http", "not a port");
         check("CHRONIK_ADVERTISE", "0.0.0.0", "0.0.0.0");
         check("KAFKA_SSL_KEY_PASSWORD_FILE", "/missing", "/missing");

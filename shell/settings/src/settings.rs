@@ -208,15 +208,23 @@ pub(crate) fn unknown(setting: &Setting, otherwise: &str) -> String {
     if let Some(advice) = unmet_need(name, &setting.value) {
         return format!("{origin}: unknown key {name}; {advice}");
     }
-    if let Some(default) = topic_key(name).and_then(|key| key.synonym()) {
-        return format!(
-            "{origin}: {name} belongs to single topics; the default of all topics is {default}"
-        );
-    }
-    match suggestion(name) {
-        Some(similar) => format!("{origin}: unknown key {name}; did you mean {similar}?"),
+    match near_miss(name, &setting.value) {
+        Some(reason) => format!("{origin}: {reason}"),
         None => format!("{origin}: unknown key {name}; {otherwise}"),
     }
+}
+
+/// Which key an unknown one was meant to be, if that is clear.
+pub(crate) fn near_miss(name: &str, value: &str) -> Option<String> {
+    if unmet_need(name, value).is_some() {
+        return None;
+    }
+    if let Some(default) = topic_key(name).and_then(|key| key.synonym()) {
+        return Some(format!(
+            "{name} belongs to single topics; the default of all topics is {default}"
+        ));
+    }
+    suggestion(name).map(|similar| format!("unknown key {name}; did you mean {similar}?"))
 }
 
 /// Whether an unknown key belongs to a plug-in, which Kafka would hand it to. It looks like none of ours, and none of ours
