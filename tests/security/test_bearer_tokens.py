@@ -152,7 +152,7 @@ def test_only_the_configured_address_is_read(server: ChronikBroker, keys: KeySer
     broker.properties = sasl_listener(broker, BEARER) | keys.issuer.properties(f"{keys.url}/moved")
     broker.properties["sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"] = "10"
     status, said = refusal(broker)
-    assert (status, "it redirects away from http" in said) == (78, True), said
+    assert (status, "it redirects away from http" in said) == (75, True), said
     broker.properties[URL] = f"{keys.url}/unlisted"
     assert refusal(broker)[0] == 78
     assert set(keys.asked) == {"/keys", "/moved"}

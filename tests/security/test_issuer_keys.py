@@ -3,6 +3,7 @@
 import base64
 import http.server
 import os
+import re
 import ssl
 from collections.abc import Iterator
 from urllib.parse import urlsplit
@@ -13,7 +14,7 @@ from security.certificates import Authority
 from security.encrypted import logged
 from security.logins import BEARER, FAILED, PATIENCE_S, Issuer, refusal, sasl_listener
 from support.codes import final_code
-from support.harness import ChronikBroker, free_port
+from support.harness import REPOSITORY, ChronikBroker, free_port
 from support.web import QuietHandler, serving_http
 
 pytestmark = pytest.mark.chronik_only
@@ -37,7 +38,7 @@ class Handler(QuietHandler):
     def do_GET(self) -> None:
         self.server.asked.append((f"{self.command} {self.path}", self.headers["Authorization"]))
         path = urlsplit(self.path).path
-        self.send_response({"/keys": 200, "/moved": 302, "/loop": 307}.get(path, 404))
+        self.send_response({"/keys": 200, "/moved": 302, "/loop": 307, "/down": 503}.get(path, 404))
         self.send_header("Location", "/keys" if path == "/moved" else path)
         self.end_headers()
         self.wfile.write(self.server.issuer.path.read_bytes())
@@ -97,16 +98,49 @@ def test_a_key_that_may_not_verify_does_not_count(broker, keys):
     assert keys.issuer.login("carol", header={"kid": "other"}).attempt(broker.port).code == FAILED
 
 
+@pytest.mark.parametrize(("name", "claim"), [("issuer", "iss"), ("audience", "aud")])
+def test_a_server_takes_tokens_of_any_tenant_only_if_it_is_told_to(broker, keys, name: str, claim: str):
+    trust(broker, keys, keys.issuer.path.as_uri())
+    del broker.properties[f"sasl.oauthbearer.expected.{name}"]
+    broker.properties[f"sasl.oauthbearer.allow.unverified.{name}"] = "false"
+    assert broker.refused_start() == 78
+    assert f"OAUTHBEARER needs sasl.oauthbearer.expected.{name}" in broker.stderr()
+
+    broker.properties[f"sasl.oauthbearer.allow.unverified.{name}"] = "true"
+    broker.start()
+    codes = {it: keys.issuer.login("carol", **{it: "other"}).attempt(broker.port).code for it in ("iss", "aud")}
+    assert codes == {"iss": FAILED, "aud": FAILED} | {claim: 0}
+
+
+def test_the_unit_starts_a_node_again_whose_provider_was_down(broker, keys):
+    unit = (REPOSITORY / "deploy/debian/chronik.service").read_text()
+    (final,) = re.findall("RestartPreventExitStatus=(.*)", unit)
+
+    status = trust(broker, keys, f"http://{keys.host}/down").refused_start()
+
+    assert "it answers 503" in broker.stderr() and str(status) not in ["0", *final.split()]
+
+
+def test_a_key_that_is_replaced_under_its_name_is_read_at_once(broker, keys):
+    trust(broker, keys, f"http://{keys.host}/keys")
+    del broker.properties["sasl.oauthbearer.jwks.endpoint.refresh.ms"]
+    broker.start()
+
+    keys.issuer.add_key("ES256")
+
+    wait_for(0, broker, keys)
+
+
 def test_a_redirect_is_followed(broker, keys):
     status, said = refusal(trust(broker, keys, f"http://{keys.host}/loop"))
-    assert (status, "it redirects more than 20 times" in said) == (78, True), said
+    assert (status, "it redirects more than 20 times" in said) == (75, True), said
     trust(broker, keys, f"http://{keys.host}/moved").start()
     assert keys.issuer.login("carol").attempt(broker.port).code == 0
 
 
 def test_a_password_in_the_address_is_sent_and_not_logged(broker, keys):
     status, said = refusal(trust(broker, keys, f"http://app:{SECRET}@{keys.host}/none"))
-    assert (status, f"http://{keys.host}/none: it answers 404" in said, SECRET in said) == (78, True, False), said
+    assert (status, f"http://{keys.host}/none: it answers 404" in said, SECRET in said) == (75, True, False), said
     trust(broker, keys, f"http://app:{SECRET}@{keys.host}/keys").start()
     keys.issuer.path.write_text("{}")
     logged(broker, "The last keys stay in use")
@@ -141,7 +175,7 @@ def test_a_system_without_root_certificates_is_told_so(broker, keys, monkeypatch
     with serving_http(server):
         monkeypatch.setenv("SSL_CERT_FILE", os.devnull)
         status, said = refusal(trust(broker, keys, f"https://{server.host}/keys"))
-        assert (status, "No root certificates were found" in said) == (78, True), said
+        assert (status, "No root certificates were found" in said) == (75, True), said
         monkeypatch.setenv("SSL_CERT_FILE", authority.path)
         broker.start()
         assert keys.issuer.login("carol").attempt(broker.port).code == 0

@@ -35,6 +35,7 @@ from support.harness import ChronikBroker, die_with_parent
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
 JAAS, URL = "listener.name.clients.plain.sasl.jaas.config", "sasl.oauthbearer.jwks.endpoint.url"
+EXPECTED = {"sasl.oauthbearer.expected.issuer": "tests", "sasl.oauthbearer.expected.audience": "kafka"}
 USERS = plain_users({"bob": "hunter2"})
 
 
@@ -137,7 +138,12 @@ def test_a_listener_without_sasl_has_no_logins_and_no_tokens(new_broker):
         # CVE-2025-27817
         ([BEARER], {URL: "file:keys.json"}, 78, f"add it to {ALLOWED_URLS}"),
         ([BEARER], {URL: "file:keys.json", ALLOWED_URLS: "file:keys"}, 78, "this URL is not allowed"),
-        ([BEARER], {URL: "file:missing.json", ALLOWED_URLS: "file:missing.json"}, 78, "can not be read from missing"),
+        (
+            [BEARER],
+            {URL: "file:missing.json", ALLOWED_URLS: "file:missing.json"} | EXPECTED,
+            78,
+            "can not be read from missing",
+        ),
         ([BEARER], {URL: "jar:keys", ALLOWED_URLS: "jar:keys"}, 78, "must begin with https:"),
     ],
     ids=range(12),

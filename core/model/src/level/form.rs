@@ -269,6 +269,14 @@ mod tests {
         key.effect
     }
 
+    /// The same holds for these.
+    fn effect_at_level_2(key: &ConfigKey) -> Effect {
+        if key.name.starts_with("sasl.oauthbearer.allow.unverified.") {
+            return Effect::AcceptedNoEffect;
+        }
+        key.effect
+    }
+
     /// Far more forms than there are, without keys.
     fn candidates() -> Vec<Form<'static>> {
         let mut forms = Vec::from(TOPICS.map(Form::InternalTopic));
@@ -329,7 +337,7 @@ mod tests {
 
     #[test]
     fn level_2_is_what_was_released() {
-        let added = &rows(Level::TWO, |key| key.effect) - &rows(Level::ONE, |key| key.effect);
+        let added = &rows(Level::TWO, effect_at_level_2) - &rows(Level::ONE, |key| key.effect);
         assert_frozen(&added, include_str!("../../testdata/level-2.txt"));
     }
 

@@ -15,7 +15,7 @@ const MAX_HEADER_VALUES: usize = 64;
 pub struct JwtRules {
     /// The `iss` that a token must have, if any.
     pub issuer: Option<String>,
-    /// A token must name one of these in `aud`. Without any, it must have no `aud`.
+    /// A token must name one of these in `aud`. Without any, its `aud` is not looked at.
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     pub subject_claim: String,
@@ -74,7 +74,7 @@ impl JwtRules {
         if self.issuer.is_some() && text("iss") != self.issuer.as_deref() {
             return Err(JwtError::Issuer);
         }
-        if !self.is_audience(claims.get("aud")) {
+        if !self.audiences.is_empty() && !self.is_audience(claims.get("aud")) {
             return Err(JwtError::Audience);
         }
         let time = |name| {
@@ -104,7 +104,7 @@ impl JwtRules {
     fn is_audience(&self, claim: Option<&Value>) -> bool {
         let is_expected = |it: &Value| self.audiences.iter().any(|own| it.as_str() == Some(own));
         match claim {
-            None => self.audiences.is_empty(),
+            None => false,
             Some(Value::Array(several)) => several.iter().any(is_expected),
             Some(one) => is_expected(one),
         }

@@ -43,7 +43,10 @@ impl EventLoop {
         if let (Ok(_), Some(connection)) = (&report.outcome, self.connection(id)) {
             connection.allow_frames(most, false);
         }
-        if report.outcome == Err(LoginFailure::Refused(Refusal::Jwt(JwtError::UnknownKey))) {
+        if let Err(LoginFailure::Refused(Refusal::Jwt(
+            JwtError::UnknownKey | JwtError::Signature,
+        ))) = report.outcome
+        {
             self.hub.logins.issuers.remind(client.listener);
         }
         self.counters.login(client.listener, report);

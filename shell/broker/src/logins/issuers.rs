@@ -25,7 +25,7 @@ const MAX_BYTES: u64 = 1 << 20;
 pub(crate) struct Reminders(Mutex<BTreeMap<usize, SyncSender<()>>>);
 
 impl Reminders {
-    /// A token has named a key that is not known. The issuer may have a new one.
+    /// No known key has signed a token. The issuer may have a new one.
     pub(crate) fn remind(&self, listener: usize) {
         if let Some(thread) = lock(&self.0).get(&listener) {
             let _is_reminded_already = thread.try_send(());

@@ -10,7 +10,7 @@ use chronik_runtime::log;
 use chronik_security::sasl::{
     DEFAULT_ITERATIONS, KeySet, Mechanism, ScramCredential, ScramHash, Secret,
 };
-use chronik_settings::ServerConfig;
+use chronik_settings::{Issuer, KeySource, ServerConfig};
 
 use super::process::{Process, spawn};
 use super::{Failure, Program};
@@ -30,11 +30,19 @@ pub(super) type Listeners = Vec<Option<(Arc<LoginRules>, Arc<KeySet>)>>;
 pub(super) fn load(config: &ServerConfig) -> Result<Listeners, Failure> {
     let mut listeners = vec![None; config.listeners.len()];
     for (index, (rules, issuer)) in &config.logins.listeners {
-        let keys = issuer.as_ref().map(issuers::first_keys).transpose();
-        let keys = keys.map_err(|reason| Failure::new(Failure::CONFIG, reason))?;
+        let keys = issuer.as_ref().map(first_keys).transpose()?;
         listeners[*index] = Some((Arc::clone(rules), keys.unwrap_or_default()));
     }
     Ok(listeners)
+}
+
+/// No answer of a server proves a setting wrong: its outage may pass, so a supervisor has to try again.
+fn first_keys(issuer: &Issuer) -> Result<Arc<KeySet>, Failure> {
+    let status = match issuer.source {
+        KeySource::File(_) => Failure::CONFIG,
+        KeySource::Http(_) => Failure::SHORTAGE,
+    };
+    issuers::first_keys(issuer).map_err(|reason| Failure::new(status, reason))
 }
 
 /// Starts the threads that tell the event loops of new keys.

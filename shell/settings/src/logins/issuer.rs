@@ -12,6 +12,19 @@ use crate::listeners::items;
 /// A system property in Kafka. Here it is also a key of the configuration file, and no client can set it.
 pub(super) const ALLOWED_URLS: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
 const URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
+/// The key of a claim's value, the key that waives it, and whom the claim tells apart.
+const CLAIMS: [(&str, &str, &str); 2] = [
+    (
+        "sasl.oauthbearer.expected.issuer",
+        "sasl.oauthbearer.allow.unverified.issuer",
+        "tenant",
+    ),
+    (
+        "sasl.oauthbearer.expected.audience",
+        "sasl.oauthbearer.allow.unverified.audience",
+        "application",
+    ),
+];
 
 /// The issuer of the bearer tokens of a listener.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -22,7 +35,7 @@ pub struct Issuer {
     pub refresh: Duration,
     /// The first wait after a failed read.
     pub backoff: Duration,
-    /// The longest wait, and the least time between two reads for a token with an unknown key.
+    /// The longest wait, and the least time between two reads for tokens that no known key has signed.
     pub max_backoff: Duration,
 }
 
@@ -37,7 +50,7 @@ pub enum KeySource {
 
 impl Issuer {
     /// # Errors
-    /// There is no address, or it is not allowed.
+    /// There is no address, it is not allowed, or nothing says whose tokens count.
     pub(super) fn of(keys: Keys<'_>, module: Option<&LoginModule>) -> Result<Self, ConfigFailure> {
         let bearer = Some(Mechanism::OAuthBearer);
         let Some(setting) = keys.find(bearer, URL).filter(|it| !it.value.is_empty()) else {
@@ -70,6 +83,7 @@ impl Issuer {
                 keys.listener
             )));
         }
+        check_claims(keys)?;
         let time = |key| Duration::from_millis(keys.number(bearer, key).max(10).unsigned_abs());
         Ok(Self {
             source,
@@ -78,4 +92,19 @@ impl Issuer {
             max_backoff: time("sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"),
         })
     }
+}
+
+/// A provider signs the tokens of all its tenants and applications with the same keys.
+fn check_claims(keys: Keys<'_>) -> Result<(), ConfigFailure> {
+    let text = |key: &str| keys.text(Some(Mechanism::OAuthBearer), key);
+    let mut failure = ConfigFailure::default();
+    for (expected, waiver, other) in CLAIMS {
+        let is_expected = text(expected).is_some_and(|it| items(it).next().is_some());
+        if !is_expected && !text(waiver).is_some_and(|it| it.eq_ignore_ascii_case("true")) {
+            failure.absorb(keys.problem(&format!(
+                "OAUTHBEARER needs {expected}, or a token for another {other} of the provider would log in. To allow that, set {waiver}=true"
+            )));
+        }
+    }
+    failure.unless_any(())
 }

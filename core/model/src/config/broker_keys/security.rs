@@ -64,10 +64,10 @@ config_keys! { SECURITY:
         "SASL mechanism with which this node authenticates to controllers.";
     "sasl.mechanism.inter.broker.protocol" String ["GSSAPI"] ANY, ReadOnly Honoured
         "SASL mechanism with which this node authenticates to other brokers.";
-    "sasl.oauthbearer.allow.unverified.audience" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect
-        "Lets a broker start without an expected audience.";
-    "sasl.oauthbearer.allow.unverified.issuer" Boolean ["false"] ANY, ReadOnly AcceptedNoEffect
-        "Lets a broker start without an expected issuer.";
+    "sasl.oauthbearer.allow.unverified.audience" Boolean ["false"] ANY, ReadOnly Honoured
+        "Lets a broker start without an expected audience, and take tokens of any audience.";
+    "sasl.oauthbearer.allow.unverified.issuer" Boolean ["false"] ANY, ReadOnly Honoured
+        "Lets a broker start without an expected issuer, and take tokens of any issuer.";
     "sasl.oauthbearer.assertion.algorithm" String ["RS256"] Validator::OneOfIgnoreCase(ASSERTION_ALGORITHMS), ReadOnly AcceptedNoEffect
         "Signature of the assertion that this broker gets its own tokens with (KIP-1139).";
     "sasl.oauthbearer.assertion.claim.aud" String [] ANY, ReadOnly AcceptedNoEffect
