@@ -23,8 +23,10 @@ RUN ln -sf chronik-server /usr/bin/chronik \
     && mkdir -p /var/lib/kafka/data /mnt/shared/config /opt/kafka \
     && chown -R 1000:0 /var/lib/kafka /etc/confluent/docker /opt/kafka \
     && chmod -R g=u /var/lib/kafka /etc/confluent/docker /opt/kafka
-# When the server knows that it is in a container, it listens on all addresses and answers the health check.
+# When the server knows that it is in a container, it answers the health check.
 ENV container=oci
+# Whoever publishes a port decides who reaches it.
+ENV CHRONIK_BIND_ALL_ENABLE=true
 USER 1000:1000
 WORKDIR /var/lib/kafka/data
 VOLUME /var/lib/kafka/data

@@ -14,7 +14,6 @@ from support.tools import require_tool
 @pytest.fixture(scope="module")
 def server(request: pytest.FixtureRequest) -> ChronikBroker:
     made = ChronikBroker(scratch(request), SMALL_JOURNAL | {"group.initial.rebalance.delay.ms": "0"})
-    # In a container the default is all addresses.
     made.properties["listeners"] = f"PLAINTEXT://{made.bootstrap}"
     return serve(request, made)
 

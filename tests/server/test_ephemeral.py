@@ -95,8 +95,8 @@ def produce(bootstrap: str, topic: str, values: list[bytes]) -> None:
 @pytest.mark.gate
 @both
 def test_clients_are_served_from_the_line_on_and_nothing_stays_when_stdin_closes(servers: Servers, arguments):
-    # In a container, other servers listen on all addresses and log to stdout too.
-    process = servers.spawn(arguments, container="oci")
+    # In the image, other servers listen on all addresses and log to stdout too.
+    process = servers.spawn(arguments, container="oci", CHRONIK_BIND_ALL_ENABLE="true")
     line = servers.line(process)
     bootstrap, count = line["bootstrap_servers"], 1 if arguments == ONE else 3
     client = admin(bootstrap)

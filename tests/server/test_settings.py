@@ -1,6 +1,5 @@
 """What a server makes of its settings: files written for Kafka, where it listens, and whose directory it is given."""
 
-import os
 import socket
 import subprocess
 from pathlib import Path
@@ -9,7 +8,7 @@ import pytest
 
 from support import wire
 from support.deadline import wait_until
-from support.harness import ChronikBroker, free_port
+from support.harness import REPOSITORY, ChronikBroker, free_port
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.gate]
 
@@ -23,11 +22,6 @@ PLUG_IN_KEYS = {
 }
 # 127.0.0.2 is this machine as well, and no server for 127.0.0.1 alone answers there.
 OTHER_ADDRESS = "127.0.0.2"
-IN_CONTAINER = (
-    any(Path(mark).exists() for mark in ("/.dockerenv", "/run/.containerenv"))
-    or "KUBERNETES_SERVICE_HOST" in os.environ
-    or "container" in os.environ
-)
 
 
 def answers(host: str, port: int) -> bool:
@@ -116,15 +110,27 @@ def test_the_directory_of_a_kafka_is_not_touched(new_broker):
     assert meta.read_text() == before
 
 
-def test_a_server_is_for_this_machine_unless_it_is_told_otherwise(start_broker):
-    """A container is told otherwise: whoever publishes its ports decides who comes in."""
-    broker = start_broker()
+@pytest.mark.parametrize(
+    "variable", ["container", "KAFKA_LISTENERS", "KAFKA_ADVERTISED_LISTENERS", "CHRONIK_ADVERTISED_LISTENERS"]
+)
+def test_a_server_is_for_this_machine_unless_it_is_told_otherwise(new_broker, variable: str):
+    broker = new_broker()
+    broker.variables[variable] = f"PLAINTEXT://localhost:{broker.port}"
+    broker.start()
 
     assert answers("127.0.0.1", broker.metrics_port)
-    assert answers(OTHER_ADDRESS, broker.port) == IN_CONTAINER
-    assert answers(OTHER_ADDRESS, broker.metrics_port) == IN_CONTAINER
+    assert not answers(OTHER_ADDRESS, broker.port) and not answers(OTHER_ADDRESS, broker.metrics_port)
     if has_ipv6():
         assert answers("::1", broker.port) and answers("::1", broker.metrics_port)
+
+
+def test_the_variables_of_the_image_open_the_server(new_broker):
+    broker = new_broker()
+    lines = (REPOSITORY / "deploy/image/Dockerfile").read_text().splitlines()
+    broker.variables = dict(it.removeprefix("ENV ").split("=") for it in lines if it.startswith("ENV "))
+    broker.start()
+
+    assert answers(OTHER_ADDRESS, broker.port) and answers(OTHER_ADDRESS, broker.metrics_port)
 
 
 def test_advertise_opens_the_server(new_broker):

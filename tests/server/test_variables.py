@@ -25,7 +25,8 @@ class Container(Broker):
     """Has only variables, and keeps stdout apart from stderr."""
 
     def run(self, variables: dict[str, str]) -> None:
-        own = {"container": "oci", "CHRONIK_METRICS_PORT": "0", "CHRONIK_JOURNAL_BYTES": str(32 << 20)}
+        own = {"container": "oci", "CHRONIK_BIND_ALL_ENABLE": "true"}
+        own |= {"CHRONIK_METRICS_PORT": "0", "CHRONIK_JOURNAL_BYTES": str(32 << 20)}
         with self.log_path.open("ab") as log, (self.root / "stdout").open("ab") as out:
             options = {"stdout": out, "stderr": log, "preexec_fn": die_with_parent}
             self.process = subprocess.Popen([server_binary(), "start"], cwd=self.root, env=own | variables, **options)

@@ -62,7 +62,6 @@ def add_port(broker: ChronikBroker, flag: str) -> int:
     """Gives a broker that has not started the port of a service, such as `--rest-port`."""
     port = free_port()
     if not isinstance(broker, Node):
-        # In a container it would listen on all addresses.
         broker.properties.setdefault("listeners", f"PLAINTEXT://{broker.bootstrap}")
     broker.extra_args += [flag, str(port)]
     return port

@@ -107,7 +107,7 @@ fn values(key: &ConfigKey) -> String {
 #[rustfmt::skip] // A table has one line for each row.
 const SUBJECTS: [(&str, &str); 19] = [
     ("Node and cluster", "broker. chronik.cores chronik.removed. chronik.standalone. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
-    ("Listeners and connections", "advertised. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
+    ("Listeners and connections", "advertised. chronik.bind. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.disk. chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
     ("New topics and records", "auto.create. compression. default. delete. log.message. message. num."),
     ("Retention and segments", "log.cleanup. log.index. log.retention. log.roll. log.segment."),
@@ -134,9 +134,9 @@ const OWN_DEFAULTS: [(&str, &str); 9] = [
     ("broker.session.timeout.ms", "`3000` (3 s) in a cluster"),
     ("chronik.memory.bytes", "a sixteenth of the machine's memory, or a quarter of a [memory limit](limits.md#memory), from 96 MiB to 4 GiB"),
     ("default.replication.factor", "`1`; `3` with three brokers or more"),
-    ("listeners", "`PLAINTEXT://localhost:9092`; all interfaces in a container or with an advertised address"),
+    ("listeners", "`PLAINTEXT://localhost:9092`; all interfaces if an address for other machines is advertised"),
     ("log.dir", "`./chronik-data`"),
-    ("metrics.listener", "`localhost:9990`; all interfaces in a container, or with `listeners` or an advertised address"),
+    ("metrics.listener", "`localhost:9990`; all interfaces if a listener serves other machines"),
     ("min.insync.replicas", "`1`; `2` with three brokers or more"),
     ("socket.listen.backlog.size", "`1024`"),
 ];

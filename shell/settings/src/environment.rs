@@ -38,7 +38,7 @@ pub(super) struct Environment {
     pub(super) catalog_port: Option<u16>,
     /// Stands in for `--advertise`.
     pub(super) advertise: Option<Advertise>,
-    /// Whether this process is in a container, whose ports others publish as they see fit.
+    /// Whether this process is in a container.
     pub(super) in_container: bool,
     /// Variables that were not understood.
     pub(super) warnings: Vec<String>,
@@ -115,8 +115,8 @@ fn java_agent((name, value): &(String, String)) -> Option<String> {
     ))
 }
 
-/// What Kafka's image listens on where only `KAFKA_ADVERTISED_LISTENERS` is given: their ports, on all addresses.
-pub(super) fn implied_listeners(settings: &Settings) -> Option<Setting> {
+/// What Kafka's image listens on where only `KAFKA_ADVERTISED_LISTENERS` is given: their ports, on `host`.
+pub(super) fn implied_listeners(settings: &Settings, host: &str) -> Option<Setting> {
     let advertised = settings.get("advertised.listeners")?;
     let is_of_image = advertised.origin == Origin::Environment(ADVERTISED.to_owned());
     if !is_of_image
@@ -125,12 +125,12 @@ pub(super) fn implied_listeners(settings: &Settings) -> Option<Setting> {
     {
         return None;
     }
-    let everywhere = |item: &str| {
+    let listener = |item: &str| {
         let (name, address) = item.split_once("://")?;
         let port: u16 = address.rsplit_once(':')?.1.parse().ok()?;
-        Some(format!("{name}://:{port}"))
+        Some(format!("{name}://{host}:{port}"))
     };
-    let listeners: Option<Vec<_>> = items(&advertised.value).map(everywhere).collect();
+    let listeners: Option<Vec<_>> = items(&advertised.value).map(listener).collect();
     let origin = advertised.origin.clone();
     Some(Setting::new("listeners", &listeners?.join(","), origin))
 }

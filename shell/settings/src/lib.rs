@@ -7,6 +7,7 @@ mod cgroup;
 mod cluster;
 mod cluster_file;
 mod console;
+mod default_host;
 mod environment;
 mod ephemeral;
 mod failure;
@@ -45,7 +46,6 @@ use chronik_model::config::{
     BrokerConfig, Effect, Layers, broker_key, is_key_of_kafka_3, unmet_need_of_broker,
 };
 
-use address::LOCALHOST;
 pub use address::{Advertise, HostPort};
 pub use cluster::ClusterConfig;
 use cluster::{BROKER_LISTENER, Cluster, SharedHost};
@@ -107,7 +107,7 @@ fn load_from(
         Some(list) => list.shared_host(node_id(&settings, &mut ConfigFailure::default())),
         None => cluster.as_ref().and_then(|cluster| cluster.shared_host),
     };
-    let host = host(&settings, flags, &environment);
+    let host = default_host::of(&settings, flags, environment.advertise.as_ref());
     let overrides = Overrides {
         kafka_port: (flags.kafka_port.or(environment.kafka_port))
             .or_else(|| ephemeral::kafka_port(&settings, flags)),
@@ -338,7 +338,8 @@ fn fill(
     templates::check_placeholders(settings)?;
     providers::resolve(settings, world)?;
     let has_port = flags.kafka_port.or(environment.kafka_port).is_some();
-    if let Some(listeners) = environment::implied_listeners(settings).filter(|_| !has_port) {
+    let host = default_host::of(settings, flags, environment.advertise.as_ref());
+    if let Some(listeners) = environment::implied_listeners(settings, host).filter(|_| !has_port) {
         settings.set(listeners);
     }
     listeners::fill_in_host(settings, world);
@@ -408,20 +409,6 @@ fn of_flags(flags: &ServerFlags) -> impl Iterator<Item = Setting> {
     values
         .into_iter()
         .filter_map(|(key, flag, value)| Some(Setting::new(key, &value?, Origin::Flag(flag))))
-}
-
-/// Where ports listen that name no host: on all addresses if anything says that others are to come.
-fn host(settings: &Settings, flags: &ServerFlags, environment: &Environment) -> &'static str {
-    let is_for_others = (environment.in_container && !flags.ephemeral)
-        || flags.advertise.is_some()
-        || environment.advertise.is_some()
-        || settings.text("listeners").is_some()
-        || settings.text("advertised.listeners").is_some();
-    match (is_for_others, flags.ephemeral) {
-        (true, _) => "",
-        (false, true) => EPHEMERAL_HOST,
-        (false, false) => LOCALHOST,
-    }
 }
 
 fn default_data_dir(shared_host: Option<SharedHost>) -> PathBuf {

@@ -328,7 +328,17 @@ fn a_server_is_open_to_other_machines_only_where_it_is_told() {
     check(properties("num.partitions=3"), "HOME", none(), local);
     check(None, "HOME", advertise, open);
     check(None, "CHRONIK_ADVERTISE", none(), open);
-    check(None, "KUBERNETES_SERVICE_HOST", none(), open);
+    check(None, "KUBERNETES_SERVICE_HOST", none(), local);
+    check(
+        properties("chronik.bind.all.enable=true"),
+        "HOME",
+        none(),
+        open,
+    );
+    for key in ["listeners", "advertised.listeners"] {
+        let text = format!("{key}=PLAINTEXT://localhost:9092");
+        check(Some(("f", &text)), "HOME", none(), local);
+    }
     check(
         properties("listeners=PLAINTEXT://:9092"),
         "HOME",

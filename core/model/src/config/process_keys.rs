@@ -23,6 +23,8 @@ const MOST_MS: i64 = u32::MAX as i64;
 config_keys! { PROCESS:
     "catalog.listener" String [] ANY, ReadOnly Honoured
         "Address for the Iceberg REST catalog of the tables, as host:port. If it is unset, there is no catalog port.";
+    "chronik.bind.all.enable" Boolean ["false"] ANY, ReadOnly Honoured
+        "Makes the ports that name no address listen on all interfaces, although only localhost is advertised. The container image sets it, so that its ports can be published.";
     "chronik.cores" Int ["0"] between(0, 1024), ReadOnly Honoured
         "Cores for which the server starts threads: up to 8 event loops, or 6 in a cluster. 0 means all that its CPU affinity and the CPU limit of its cgroup allow.";
     "chronik.disk.threads" Int ["8"] between(1, 256), ReadOnly Honoured
