@@ -188,12 +188,12 @@ OTHERS = (
     Row(
         Subject.MISSING,
         "`max.connection.creation.rate`",
-        "It has no effect.",
+        "A limit is refused. Use the quota `connection_creation_rate`.",
     ),
     Row(
         Subject.MISSING,
         "`max.connections.per.ip.overrides`",
-        "It has no effect, so `max.connections.per.ip` holds for every address.",
+        "It is refused. `max.connections.per.ip` holds for every address.",
     ),
     Row(
         Subject.MISSING,

@@ -154,11 +154,8 @@ def test_a_cluster_says_what_its_replicas_no_longer_promise(cluster: Cluster):
 
 def test_keys_that_somebody_needed_say_what_to_change(start_broker):
     needs = {
-        "create.topic.policy.class.name": ("a.Policy", "chronik acl create"),
         "metric.reporters": ("a.Reporter", "Prometheus"),
-        "log.message.timestamp.difference.max.ms": ("1000", "log.message.timestamp.before.max.ms"),
         "advertised.host.name": ("localhost", "advertised.listeners"),
-        "listener.name.plaintext.max.connections": ("50", "max.connections for all"),
         "group.coordinator.rebalance.protocols": ("classic", "group.protocol=classic"),
         "quota.producer.default": ("1000", "chronik quota set"),
     }
@@ -167,16 +164,45 @@ def test_keys_that_somebody_needed_say_what_to_change(start_broker):
     for key, (_, advice) in needs.items():
         assert len(broker.wait_for_line(key)) == len(broker.wait_for_line("WARN", key, advice)) == 1
     assert "WARN" not in "".join(broker.wait_for_line("num.io.threads"))
-    change = ("config", "set", "--broker-default", f"max.connections.per.ip.overrides={HOST}:9")
-    assert "has no effect: max.connections.per.ip holds" in warnings(broker.bootstrap, *change)
+    change = ("config", "set", "--broker-default", "metric.reporters=b.Reporter")
+    assert "has no effect: no Java class" in warnings(broker.bootstrap, *change)
 
 
 def test_the_log_names_a_key_without_effect_that_any_client_sets(start_broker):
     broker = start_broker()
-    command(broker.bootstrap, "config", "set", "--broker-default", "max.connection.creation.rate=9", status=0)
+    command(broker.bootstrap, "config", "set", "--broker-default", "metric.reporters=a.Reporter", status=0)
     create_topic(broker.bootstrap, "orders")
 
-    assert len(broker.wait_for_line("WARN", "max.connection.creation.rate has no effect", "quota")) == 1
+    assert len(broker.wait_for_line("WARN", "metric.reporters has no effect", "Prometheus")) == 1
+
+
+@pytest.mark.parametrize(
+    ("key", "value", "advice"),
+    [
+        ("create.topic.policy.class.name", "a.Policy", "chronik acl create"),
+        ("log.message.timestamp.difference.max.ms", "1000", "log.message.timestamp.before.max.ms"),
+        ("listener.name.plaintext.max.connections", "50", "max.connections for all"),
+        ("ssl.trustmanager.algorithm", "Spiffe", "ssl.truststore"),
+        ("allow.everyone.if.no.acl.found", "false", "authorizer.class.name"),
+    ],
+)
+def test_a_protection_that_would_be_missing_stops_the_start(new_broker, key: str, value: str, advice: str):
+    broker = new_broker(properties={key: value})
+
+    assert broker.refused_start() == EX_CONFIG
+    assert key in broker.tail(1) and advice in broker.tail(1)
+
+
+def test_a_protection_that_would_be_missing_can_not_be_set(start_broker):
+    broker = start_broker()
+    create_topic(broker.bootstrap, "orders")
+
+    for change in [
+        ("--broker-default", "max.connection.creation.rate=9"),
+        ("--broker-default", f"max.connections.per.ip.overrides={HOST}:9"),
+        ("--topic", "orders", "max.decompressed.message.bytes=1000"),
+    ]:
+        assert "would protect nothing" in command(broker.bootstrap, "config", "set", *change, status=1).stderr
 
 
 def test_a_java_agent_is_named(new_broker):

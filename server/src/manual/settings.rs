@@ -188,5 +188,5 @@ const IDLE: &str = "
 ## Keys without effect
 
 Chronik accepts these keys of Kafka, so that your files and tools keep working. They change nothing. The same holds for [`zookeeper.*`](../start/from-kafka.md#a-file-for-zookeeper) and for the keys that only earlier versions of Kafka had.
-The log names those that a broker was started with. Most tune threads, buffers and timers that Chronik does not have. If a key asks for something that you would miss, such as a policy or a metrics reporter, a warning says what to use instead.
+The log names those that a broker was started with. Most tune threads, buffers and timers that Chronik does not have. A value that would protect something in Kafka is refused, such as a policy, a limit of connections or a security provider. For others that you would miss, such as a metrics reporter, a warning says what to use instead.
 ";

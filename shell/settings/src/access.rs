@@ -31,6 +31,15 @@ pub(super) fn check_keys(settings: &Settings, failure: &mut ConfigFailure) {
             "no Java class is loaded here: remove it, and set quotas with: chronik quota set",
         ));
     }
+    let denies = settings.get(ALLOW_EVERYONE);
+    if let Some(denies) = denies.filter(|it| it.value.eq_ignore_ascii_case("false"))
+        && settings.text(CLASS).is_none()
+    {
+        let [standard, _] = AUTHORIZER_CLASSES;
+        failure.add(denies.problem(&format!(
+            "without an authorizer everybody may do everything: set {CLASS}={standard}, or remove this"
+        )));
+    }
     if let Some(list) = settings.get(SUPER_USERS)
         && let Some(item) = Authorizer::super_users(&list.value).find_map(Result::err)
     {

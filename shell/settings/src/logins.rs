@@ -75,6 +75,14 @@ pub(super) fn resolve(given: &Given<'_>, network: &Network) -> Result<LoginConfi
             )));
         }
     }
+    // Among the keys that are not read, these would keep somebody out.
+    let is_lost = |it: &&Setting| {
+        let protects = it.name.contains(".expected.") || it.name.ends_with(REAUTH);
+        protects && !logins.listeners.is_empty() && is_misprefixed(&it.name, has_sasl)
+    };
+    if let Some(lost) = settings.iter().find(is_lost) {
+        return Err(ConfigFailure::invalid(lost.problem(UNREAD)));
+    }
     check_nodes(given, network, &logins)?;
     Ok(logins)
 }
@@ -390,9 +398,12 @@ pub(super) fn warnings(settings: &Settings, config: &ServerConfig) -> Vec<String
         }
     }
     let is_unread = |it: &&Setting| is_misprefixed(&it.name, |name| has_sasl(&protocols, name));
-    warnings.extend(settings.iter().filter(is_unread).map(|it| {
-        it.problem("it is not read: its prefix must name a listener with SASL, and may name a mechanism, both in small letters")
-    }));
+    warnings.extend(
+        settings
+            .iter()
+            .filter(is_unread)
+            .map(|it| it.problem(UNREAD)),
+    );
     warnings
 }
 
@@ -402,6 +413,7 @@ fn not_built(problem: String) -> ConfigFailure {
     failure
 }
 
+const UNREAD: &str = "it is not read: its prefix must name a listener with SASL, and may name a mechanism, both in small letters";
 const REAUTH: &str = "connections.max.reauth.ms";
 /// Kafka's classes whose checks are the ones here.
 const BUILT_IN: [&str; 5] = [

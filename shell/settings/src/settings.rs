@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use chronik_model::IntoBTree;
 use chronik_model::config::{
     ConfigError, begins_like_a_broker_key, broker_key, broker_keys, is_key_of_kafka_3, process_key,
-    process_keys, topic_key, unmet_need, validate,
+    process_keys, topic_key, unmet_need, unmet_protection, validate,
 };
 
 use super::failure::ConfigFailure;
@@ -185,6 +185,9 @@ impl Settings {
 }
 
 fn check_one(setting: &Setting) -> Result<(), String> {
+    if let Some(reason) = unmet_protection(&setting.name, &setting.value) {
+        return Err(setting.problem(&reason));
+    }
     let Some(key) = process_key(&setting.name).or_else(|| broker_key(&setting.name)) else {
         return if is_known(&setting.name) || is_of_others(&setting.name) {
             Ok(())

@@ -51,7 +51,7 @@ pub use live::{
     MEMORY_IS_DERIVED, Overruled, UNSET_DEFAULTS, check_live_values, is_one_for_a_cluster,
     is_unset_default, max_request_bytes, overruled,
 };
-pub use needs::{unmet_need, unmet_need_of_broker};
+pub use needs::{unmet_need, unmet_need_of_broker, unmet_protection};
 pub use partition_spec::{PartitionTerm, Transform};
 pub use process_keys::{process_key, process_keys};
 pub use registry::RegistrySettings;

@@ -1,6 +1,7 @@
 //! The keys without effect here that somebody sets for a purpose, and what serves that purpose instead.
 //!
-//! The other keys without effect tune threads, buffers and timers of Kafka's implementation. Nobody misses those.
+//! Those that protect something are refused, and the others get a warning.
+//! The remaining keys without effect tune threads, buffers and timers of Kafka's implementation. Nobody misses those.
 
 use super::broker_key;
 
@@ -62,12 +63,43 @@ pub fn unmet_need(name: &str, value: &str) -> Option<&'static str> {
         "security.providers" | "ssl.provider" => {
             "no Java provider is loaded, so end TLS at a proxy if it needs a certified module"
         }
+        "ssl.keymanager.algorithm" | "ssl.trustmanager.algorithm" if !is_of_java(value) => {
+            "no Java provider is loaded, so name the certificates in ssl.keystore.* and ssl.truststore.*"
+        }
         "zookeeper.metadata.migration.enable" if value.eq_ignore_ascii_case("true") => {
             "this server can not join a Kafka cluster, so copy the topics with `chronik mirror create`"
         }
         _ => return None,
     })
 }
+
+/// Why this value is refused, if the protection that it asks for would be missing.
+#[must_use]
+pub fn unmet_protection(name: &str, value: &str) -> Option<String> {
+    let base = broker_key(name).map(|it| it.name);
+    let base = base.filter(|it| !it.ends_with('.')).unwrap_or(name);
+    let advice = unmet_need(name, value).filter(|_| PROTECTING.contains(&base))?;
+    Some(format!(
+        "it would protect nothing here. Remove it: {advice}"
+    ))
+}
+
+/// These keep somebody out, bound what a client can take or store, or keep records in one cluster.
+const PROTECTING: [&str; 13] = [
+    "alter.config.policy.class.name",
+    "create.topic.policy.class.name",
+    "host.name",
+    "log.message.timestamp.difference.max.ms",
+    "max.connection.creation.rate",
+    "max.connections",
+    "max.connections.per.ip.overrides",
+    "max.decompressed.message.bytes",
+    "security.providers",
+    "ssl.keymanager.algorithm",
+    "ssl.provider",
+    "ssl.trustmanager.algorithm",
+    "zookeeper.metadata.migration.enable",
+];
 
 /// [`unmet_need`] for a broker, in whose file a key of topics is found too.
 #[must_use]
@@ -76,6 +108,12 @@ pub fn unmet_need_of_broker(name: &str, value: &str) -> Option<&'static str> {
         return Some("set it for each topic, with `chronik config set --topic`");
     }
     unmet_need(name, value)
+}
+
+/// Whether a key manager or trust manager is one that Java has itself, whose checks are the ones here.
+fn is_of_java(algorithm: &str) -> bool {
+    let known = ["NewSunX509", "PKIX", "SunPKIX", "SunX509", "X.509", "X509"];
+    known.iter().any(|it| it.eq_ignore_ascii_case(algorithm))
 }
 
 #[cfg(test)]
@@ -104,5 +142,24 @@ mod tests {
         check("zookeeper.metadata.migration.enable", "true", true);
         check("zookeeper.session.timeout.ms", "1", false);
         assert_eq!(unmet_need("remote.storage.enable", "true"), None);
+    }
+
+    #[test]
+    fn only_a_protection_that_would_be_missing_is_refused() {
+        let check = |name, value, expected: bool| {
+            assert_eq!(
+                unmet_protection(name, value).is_some(),
+                expected,
+                "{name}={value}"
+            );
+        };
+        check("create.topic.policy.class.name", "a.B", true);
+        check("create.topic.policy.class.name", "", false);
+        check("listener.name.a.max.connections", "5", true);
+        check("max.connections", "5", false);
+        check("listener.name.a.ssl.trustmanager.algorithm", "Spiffe", true);
+        check("ssl.trustmanager.algorithm", "SunX509", false);
+        check("zookeeper.metadata.migration.enable", "true", true);
+        check("metric.reporters", "a.B", false);
     }
 }

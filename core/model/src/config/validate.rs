@@ -7,7 +7,7 @@ use std::fmt;
 use super::topic_config::TopicConfig;
 use super::{
     ConfigKey, ConfigType, Layers, UpdateMode, Validator, begins_like_a_broker_key, broker_key,
-    process_key, topic_key,
+    process_key, topic_key, unmet_protection,
 };
 
 /// Why a value or a change is refused, in the words that Kafka's tools know.
@@ -94,7 +94,8 @@ pub fn validate(key: &ConfigKey, value: &str) -> Result<(), ConfigError> {
 /// The key is unknown, or the value is invalid.
 pub fn check_topic_update(name: &str, value: &str) -> Result<(), ConfigError> {
     let key = topic_key(name).ok_or_else(|| ConfigError::UnknownTopicKey(name.to_owned()))?;
-    validate(key, value)
+    validate(key, value)?;
+    check_protection(name, value)
 }
 
 /// Checks the names, values and agreement of all overrides of one topic.
@@ -153,7 +154,12 @@ pub fn check_dynamic_update(
             reason: "nobody could connect any more, and change it back".to_owned(),
         });
     }
-    validate(key, value)
+    validate(key, value)?;
+    check_protection(name, value)
+}
+
+fn check_protection(name: &str, value: &str) -> Result<(), ConfigError> {
+    unmet_protection(name, value).map_or(Ok(()), |reason| Err(invalid(name, value, reason)))
 }
 
 /// Settings that could lock everybody out.
