@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+from support.admin import create_topic
 from support.clocks import DAY_S, make_adjustable, set_clock
 from support.clusters import Cluster
 from support.commands import command
@@ -101,3 +102,26 @@ def test_leaders_fail_over_between_nodes_whose_clocks_leap(cluster: Cluster):
     writer.check()
     year = lambda node: int(json.loads(node.tail(1))["timestamp"][:4])
     assert year(behind) < year(controller) < year(ahead), "the clocks did not leap"
+
+
+def test_a_single_server_deletes_by_a_clock_that_has_leapt_only_when_that_is_confirmed(start_broker):
+    broker = start_broker({"log.retention.check.interval.ms": str(int(CHECK_S * 1_000))})
+    create_topic(broker.bootstrap, "kept")
+    create_topic(broker.bootstrap, "short", config={"retention.ms": "1000"})
+    write_records(broker.bootstrap, "kept", [{"value": "v"}])
+    make_adjustable(broker)
+    set_clock(broker, 30 * DAY_S)
+    bounds = lambda topic: logs_of([broker], topic)[0][:2]
+
+    # The second start does not take the time of the first for the truth.
+    for count in (1, 2):
+        broker.kill9()
+        broker.start()
+        write_records(broker.bootstrap, "short", [{"value": "v"}])
+        wait_until("a check of retention", PATIENCE_S, lambda count=count: bounds("short") == (count, count))
+        assert bounds("kept") == (0, 1)
+
+    broker.wait_for_line("WARN", "would empty topics", "chronik.clock.confirmed.ms")
+    confirmed = f"chronik.clock.confirmed.ms={int(time.time() + 30 * DAY_S) * 1_000}"
+    command(broker.bootstrap, "config", "set", "--broker-default", confirmed, status=0)
+    wait_until("the records to expire", PATIENCE_S, lambda: bounds("kept") == (1, 1))

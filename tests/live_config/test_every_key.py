@@ -113,6 +113,8 @@ def test_every_live_key_has_a_probe(one: Loaded):
     )
     # Those of TLS need a listener with stores: security/test_tls_renewal.py changes them.
     called_live = {key for key in called_live if not key.startswith("ssl.")}
+    # This one needs a clock that leaps: cluster/test_wrong_clocks.py changes it.
+    called_live.remove("chronik.clock.confirmed.ms")
     assert called_live == {key for probe in PROBES for key in probe.keys}
 
 

@@ -121,8 +121,7 @@ impl Maintenance {
         retention: Retention,
         out: &mut ShardOutputs,
     ) -> PartitionAnswer {
-        let (wall_ms, leapt) = self.clock.read(now);
-        out.warnings.extend(leapt);
+        let wall_ms = self.clock.read(now, replicas, out);
         let log = replicas.held_log(slot);
         if let Some(head) = replicas.head(log.partition) {
             let preview = super::tiering::preview_retention(log, &head, retention, wall_ms);
@@ -158,7 +157,7 @@ impl Maintenance {
         let is_due = self.compaction.is_some_and(|due| due <= now.mono);
         if (is_due && self.take_table(replicas)) || replicas.store.compaction_is_ready() {
             // Tombstones go by the clock that expiry goes by.
-            let (wall_ms, leap) = self.clock.read(now);
+            let wall_ms = self.clock.read(now, replicas, out);
             let slots = replicas.held().map(|(_, slot)| slot);
             let compacted: BTreeMap<_, _> = slots
                 .filter_map(|slot| Some((slot, committed_to_compact(replicas, slot, wall_ms)?)))
@@ -168,7 +167,6 @@ impl Maintenance {
                 committed.is_on_all_replicas &= has_lease;
                 Some(committed)
             };
-            out.warnings.extend(leap);
             let now = now.with_earliest(wall_ms);
             let settings = compaction_settings(replicas);
             self.compaction =
@@ -255,8 +253,7 @@ impl Maintenance {
         }
         replicas.setbacks().age(now.mono);
         let mut shortened = Vec::new();
-        let (wall_ms, leapt) = self.clock.read(now);
-        out.warnings.extend(leapt);
+        let wall_ms = self.clock.read(now, replicas, out);
         let trusted = now.with_earliest(wall_ms);
         let expiration = replicas
             .try_view()

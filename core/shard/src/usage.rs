@@ -82,7 +82,7 @@ impl Shard {
             return None;
         }
         let (partition, slot) = self.replicas.held_after(after).next()?;
-        let wall_ms = self.maintenance.clock.peek(now);
+        let wall_ms = self.maintenance.clock.peek(now, &self.replicas);
         let age_ms = i64::try_from(age.max(PRODUCER_RETRY_TIME).as_millis()).unwrap_or(i64::MAX);
         (self.replicas.store).expire_producers(
             slot,

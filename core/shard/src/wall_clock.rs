@@ -7,55 +7,150 @@
 //!                             ^ leap                   ^ it has lasted
 //! ```
 
+use chronik_messages::ClusterView;
 use chronik_model::{Mono, Now};
+
+use super::replicas::Replicas;
+use super::{Shard, ShardOutputs};
 
 /// How far the wall clock may get ahead of the time that passed.
 const TOLERANCE_MS: i64 = 3_600_000;
-/// A leap that lasts this long is taken for the truth.
+/// A leap that lasts this long is taken for the truth, unless it waits for the operator.
 const HOLD_MS: i64 = 3_600_000;
 
-/// A wall clock that follows a leap ahead only when it has lasted. A clock that is wrong from the start is not
-/// noticed here, but by the other nodes (rule S6).
+/// A wall clock that follows a leap ahead only when it has lasted. A single broker has no other clocks to compare with (rule
+/// S6), so there a leap that would empty a topic waits for the operator (rule S8).
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct WallClock {
     /// When the wall clock was last believed.
     believed: Option<Now>,
-    leapt: Option<Mono>,
+    leap: Leap,
+}
+
+/// What becomes of a wall clock that is ahead.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Leap {
+    #[default]
+    Unseen,
+    /// It is judged at this time.
+    HeldUntil(Mono),
+    WaitsForOperator,
+}
+
+/// What a leap is judged by.
+trait Judge {
+    /// A time that has certainly come, in ms.
+    fn confirmed_ms(&self) -> i64;
+    /// Whether a leap of this length must wait for the operator; `None` while that is not known.
+    fn needs_operator(&self, ahead_ms: i64) -> Option<bool>;
+}
+
+impl Shard {
+    /// Lets expiry go on from the time that the last process has stored. The time between is a leap that has lasted.
+    pub fn resume_expiry(&mut self, now: Mono, stored_ms: i64) {
+        self.maintenance.clock = WallClock::resumed(now, stored_ms);
+    }
+
+    /// The time to store for the next process, in ms, and what people have to be told.
+    pub fn expiry_time(&mut self, now: Now) -> (i64, Option<String>) {
+        let clock = &mut self.maintenance.clock;
+        let (wall_ms, line) = clock.read_by(now, &self.replicas);
+        (
+            clock.believed.map_or(wall_ms, |it| it.wall_ms.max(wall_ms)),
+            line,
+        )
+    }
 }
 
 impl WallClock {
-    /// Takes the time of the start for the truth.
+    const fn resumed(now: Mono, stored_ms: i64) -> Self {
+        Self {
+            believed: Some(Now::new(now, stored_ms)),
+            leap: Leap::HeldUntil(now),
+        }
+    }
+
+    /// Takes the time of the start for the truth, unless one was stored.
     pub(super) fn start(&mut self, now: Now) {
         self.believed.get_or_insert(now);
     }
 
     /// The wall time to expire by, in ms. A leap is left for [`WallClock::read`] to tell.
-    pub(super) fn peek(mut self, now: Now) -> i64 {
-        self.read(now).0
+    pub(super) fn peek(mut self, now: Now, replicas: &Replicas) -> i64 {
+        self.read_by(now, replicas).0
     }
 
-    /// The wall time to expire by, in ms, and a line for people when a leap begins.
-    pub(super) fn read(&mut self, now: Now) -> (i64, Option<String>) {
+    /// The wall time to expire by, in ms. People are told of a leap.
+    pub(super) fn read(&mut self, now: Now, replicas: &Replicas, out: &mut ShardOutputs) -> i64 {
+        let (wall_ms, line) = self.read_by(now, replicas);
+        out.warnings.extend(line);
+        wall_ms
+    }
+
+    fn read_by(&mut self, now: Now, judge: &impl Judge) -> (i64, Option<String>) {
         let believed = *self.believed.get_or_insert(now);
         let passed = now.mono.since(believed.mono).as_millis();
-        let expected = believed
-            .wall_ms
-            .saturating_add(i64::try_from(passed).unwrap_or(i64::MAX));
+        let passed_ms = i64::try_from(passed).unwrap_or(i64::MAX);
+        let expected = believed.wall_ms.saturating_add(passed_ms);
+        let expected = expected.max(judge.confirmed_ms().min(now.wall_ms));
         let ahead = now.wall_ms.saturating_sub(expected);
-        let begins = self.leapt.is_none();
-        let leapt = *self.leapt.get_or_insert(now.mono);
-        if ahead <= TOLERANCE_MS || leapt.plus_ms(HOLD_MS) <= now.mono {
-            (self.believed, self.leapt) = (Some(now), None);
+        if ahead < -TOLERANCE_MS {
+            // A clock that was reset will return, and that is no leap.
+            (self.believed, self.leap) = (Some(Now::new(now.mono, believed.wall_ms)), Leap::Unseen);
             return (now.wall_ms, None);
         }
-        let line = begins.then(|| {
-            format!(
-                "the wall clock leapt {} s ahead: retention goes on as if it had not for the next {} s",
-                ahead / 1000,
-                HOLD_MS / 1000
-            )
-        });
-        (expected, line)
+        if ahead > TOLERANCE_MS {
+            let Some((leap, line)) = self.judge(now, ahead, judge) else {
+                return self.believe(now);
+            };
+            self.leap = leap;
+            return (expected, line);
+        }
+        self.believe(now)
+    }
+
+    /// What the leap waits for, and a line when that changes. `None` if it counts.
+    fn judge(self, now: Now, ahead_ms: i64, judge: &impl Judge) -> Option<(Leap, Option<String>)> {
+        let ahead_s = ahead_ms / 1000;
+        Some(match self.leap {
+            Leap::Unseen => {
+                let line = format!(
+                    "the wall clock leapt {ahead_s} s ahead: retention goes on as if it had not for the next {} s",
+                    HOLD_MS / 1000
+                );
+                (Leap::HeldUntil(now.mono.plus_ms(HOLD_MS)), Some(line))
+            }
+            Leap::HeldUntil(end) if end <= now.mono => match judge.needs_operator(ahead_ms) {
+                None => (self.leap, None),
+                Some(false) => return None,
+                Some(true) => {
+                    let line = format!(
+                        "the clock is {ahead_s} s ahead of the time that this server has seen pass, which would empty topics. Retention goes on without that time. Correct the clock, or if it is right, run: chronik config set --broker-default chronik.clock.confirmed.ms=$(date +%s)000"
+                    );
+                    (Leap::WaitsForOperator, Some(line))
+                }
+            },
+            Leap::HeldUntil(_) | Leap::WaitsForOperator => (self.leap, None),
+        })
+    }
+
+    const fn believe(&mut self, now: Now) -> (i64, Option<String>) {
+        (self.believed, self.leap) = (Some(now), Leap::Unseen);
+        (now.wall_ms, None)
+    }
+}
+
+impl Judge for Replicas {
+    fn confirmed_ms(&self) -> i64 {
+        self.try_view().map_or(0, |it| it.broker.clock_confirmed_ms)
+    }
+
+    fn needs_operator(&self, ahead_ms: i64) -> Option<bool> {
+        let view: &ClusterView = self.try_view().filter(|it| it.is_current)?;
+        let mut configs = view.image.topics().map(|it| view.topic_config(it.id));
+        let is_emptied = configs
+            .any(|it| it.cleanup_delete && it.retention_ms.is_some_and(|most| most <= ahead_ms));
+        Some(view.broker_count() == 1 && is_emptied)
     }
 }
 
@@ -66,16 +161,33 @@ mod tests {
     const MINUTE_MS: i64 = 60_000;
     const DAY_MS: i64 = 86_400_000;
 
+    /// A single broker with a retention of a week, and the time that its operator has confirmed.
+    struct Alone(i64);
+
+    impl Judge for Alone {
+        fn confirmed_ms(&self) -> i64 {
+            self.0
+        }
+
+        fn needs_operator(&self, ahead_ms: i64) -> Option<bool> {
+            Some(ahead_ms >= 7 * DAY_MS)
+        }
+    }
+
+    /// Minutes since the start, and how far the wall clock is off.
+    fn at(minute: i64, off_ms: i64) -> Now {
+        Now::new(
+            Mono(0).plus_ms(minute * MINUTE_MS),
+            minute * MINUTE_MS + off_ms,
+        )
+    }
+
     #[test]
     fn a_leap_counts_once_it_has_lasted() {
         let mut clock = WallClock::default();
-        // Minutes since the start, how far the wall clock is off, and whether that is believed.
         let mut check = |minute: i64, off_ms: i64, believed, told| {
-            let now = Now::new(
-                Mono(0).plus_ms(minute * MINUTE_MS),
-                minute * MINUTE_MS + off_ms,
-            );
-            let (wall_ms, line) = clock.read(now);
+            let now = at(minute, off_ms);
+            let (wall_ms, line) = clock.read_by(now, &Alone(i64::MIN));
             assert_eq!(wall_ms == now.wall_ms, believed, "minute {minute}");
             assert!(wall_ms <= now.wall_ms && line.is_some() == told, "{line:?}");
         };
@@ -89,7 +201,24 @@ mod tests {
         check(60, 90 * MINUTE_MS, false, false);
         check(91, 90 * MINUTE_MS, true, false);
         check(96, 90 * MINUTE_MS, true, false);
-        check(101, -DAY_MS, true, false);
-        check(106, 0, false, true);
+        check(101, -30 * DAY_MS, true, false);
+        check(106, 90 * MINUTE_MS, true, false);
+        check(110, 30 * DAY_MS, false, true);
+        check(171, 30 * DAY_MS, false, true);
+        check(10_000, 30 * DAY_MS, false, false);
+    }
+
+    #[test]
+    fn s8_a_start_goes_on_from_the_stored_time_if_the_leap_would_empty_a_topic() {
+        let resumed = || WallClock::resumed(Mono(0), 0);
+        assert_eq!(resumed().read_by(at(0, DAY_MS), &Alone(0)), (DAY_MS, None));
+
+        let (mut clock, month_ms) = (resumed(), 30 * DAY_MS);
+        let (wall_ms, line) = clock.read_by(at(0, month_ms), &Alone(0));
+        assert!(wall_ms == 0 && line.unwrap().contains("chronik.clock.confirmed.ms"));
+        let later = at(600, month_ms);
+        assert_eq!(clock.read_by(later, &Alone(0)), (600 * MINUTE_MS, None));
+        let confirmed = Alone(later.wall_ms - MINUTE_MS);
+        assert_eq!(clock.read_by(later, &confirmed), (later.wall_ms, None));
     }
 }

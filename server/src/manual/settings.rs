@@ -110,7 +110,7 @@ const SUBJECTS: [(&str, &str); 19] = [
     ("Listeners and connections", "advertised. chronik.bind. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.disk. chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
     ("New topics and records", "auto.create. compression. default. delete. log.message. message. num."),
-    ("Retention and segments", "log.cleanup. log.index. log.retention. log.roll. log.segment."),
+    ("Retention and segments", "chronik.clock. log.cleanup. log.index. log.retention. log.roll. log.segment."),
     ("Compaction", "log.cleaner."),
     ("Tiered storage", "chronik.remote. follower.fetch.last. log.local. log.segment.delete. remote."),
     ("Replication and leaders", "auto.leader. chronik.slow. follower. leader. min. replica. unclean."),

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod directory;
+mod expiry_time;
 mod groups;
 mod health;
 mod inodes;

@@ -56,7 +56,7 @@ impl Form<'_> {
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
             Self::Record(24, 1) | Self::Field("unreached") => FOUR,
             Self::Field("transaction pause") => FOUR,
-            Self::Key("chronik.unset.defaults") => FOUR,
+            Self::Key("chronik.clock.confirmed.ms" | "chronik.unset.defaults") => FOUR,
 
             // Level 3, which is released.
             Self::Field("clock") => THREE,

@@ -202,8 +202,7 @@ impl<C: Kind> Host<C> {
     ) {
         let view = Arc::clone(cx.replicas.view());
         // State expires by the clock that records expire by, and is stamped by the latest one (rule S6).
-        let (expiry_ms, leap) = cx.clock.read(now);
-        cx.out.warnings.extend(leap);
+        let expiry_ms = cx.clock.read(now, cx.replicas, cx.out);
         let mut outcome = Outcome::default();
         let hosted = self.hosted.get_mut(&slot).expect("it was chosen");
         assert!(

@@ -90,8 +90,7 @@ impl Tiering {
         partition: TopicPartition,
         cx: &mut TierContext<'_>,
     ) -> (Eviction, TopicTiering) {
-        let (wall_ms, leapt) = cx.maintenance.clock.read(cx.now);
-        cx.out.warnings.extend(leapt);
+        let wall_ms = cx.maintenance.clock.read(cx.now, cx.replicas, cx.out);
         let tiering = cx.replicas.view().topic_config(partition.topic_id).tiering;
         let tiering = tiering.expect("the topic is tiered");
         let slot = cx.replicas.slot_of(partition);

@@ -35,7 +35,8 @@ use super::process::{Process, spawn};
 use super::retirement::Retirement;
 use super::state::StateCounter;
 use super::{
-    Failure, Program, Running, cluster, disk_failure, health, logins, obstacles, overruled, ports,
+    Failure, Program, Running, cluster, disk_failure, expiry_time, health, logins, obstacles,
+    overruled, ports,
 };
 use crate::event_loop::{EventLoop, LoopConfig};
 use crate::hub::{Hub, HubEvent, LoopHandle};
@@ -114,6 +115,7 @@ impl Startup<'_> {
             return Ok(None);
         }
         InodeWatch::new(config.data_dir.clone()).look(&hub);
+        expiry_time::keep(&hub, config)?;
         // No client meets the stores of the start where live settings name others.
         renewal::renew(&hub.tls);
         listeners::open(config, self.sockets.listeners.iter().map(|it| &it.1))?;
@@ -198,7 +200,9 @@ fn recover(
         Ok((started, files))
     });
     spare.take_back();
-    let (started, files) = recovered.map_err(|it| obstacles::name_inodes(it, &config.data_dir))?;
+    let (mut started, files) =
+        recovered.map_err(|it| obstacles::name_inodes(it, &config.data_dir))?;
+    expiry_time::resume(&config.data_dir, &mut started.shards, clock.mono());
     Ok((started, files, spare))
 }
 

@@ -230,7 +230,7 @@ fn log_append_time_does_not_run_backwards_while_the_clock_is_adjusted() {
 }
 
 #[test]
-fn a_clock_that_leaps_ahead_expires_nothing_unless_it_stays_there() {
+fn a_clock_that_leaps_ahead_expires_nothing_unless_it_stays_there_and_empties_no_topic() {
     const DAY_MS: i64 = 86_400_000;
     const MINUTE_MS: i64 = 60_000;
     for seed in seeds(10) {
@@ -254,8 +254,13 @@ fn a_clock_that_leaps_ahead_expires_nothing_unless_it_stays_there() {
         assert_eq!(sim.list_offset(connection, topic, 0, EARLIEST), (0, 0));
         sim.skew_wall_clock(30 * DAY_MS);
         sim.run_for(90 * MINUTE_MS);
+        assert_eq!(sim.list_offset(connection, topic, 0, EARLIEST), (0, 0));
+        for days in [0, 5, 10] {
+            sim.skew_wall_clock(days * DAY_MS);
+            sim.run_for(90 * MINUTE_MS);
+        }
         let end = sim.list_offset(connection, topic, 0, LATEST);
         let start = sim.list_offset(connection, topic, 0, EARLIEST);
-        assert_eq!(start, end, "seed {seed}: it is 30 days later, then");
+        assert_eq!(start, end, "seed {seed}: it is 10 days later, then");
     }
 }
