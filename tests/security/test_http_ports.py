@@ -12,7 +12,7 @@ import pytest
 from security.acls import AUTHORIZER, Acl, grant
 from security.certificates import Authority
 from security.encrypted import PATIENCE_S, logged, stalled
-from security.logins import PLAIN, plain_users
+from security.logins import BEARER, PLAIN, Issuer, plain_users, sasl_listener
 from support.admin import create_topic
 from support.exchange import Peer
 from support.harness import HOST, SMALL_JOURNAL, ChronikBroker, free_port
@@ -151,3 +151,21 @@ def test_a_connection_whose_request_is_handled_keeps_its_place(new_broker):
         assert ask(port, "/", {})[0] == 200
         handled.sendall(b"{}")
         assert b" 200 " in answer.readline()
+
+
+def test_a_setting_names_the_listener_whose_credentials_count(new_broker, tmp_path):
+    server, issuer = new_broker(), Issuer(tmp_path / "issuer")
+    server.properties = sasl_listener(server, PLAIN) | plain_users({"bob": "secret"}) | issuer.properties()
+    server.properties |= {
+        "listeners": f"CLIENTS://{server.bootstrap},TOKENS://{HOST}:{free_port()}",
+        "listener.security.protocol.map": "CLIENTS:SASL_PLAINTEXT,TOKENS:SASL_PLAINTEXT",
+        "listener.name.tokens.sasl.enabled.mechanisms": BEARER,
+        "http.listener.name": "TOKENS",
+    }
+    server.start()
+
+    token = {"Authorization": f"Bearer {issuer.token('carol')}"}
+    assert [ask(server.metrics_port, "/v1/topics", it)[0] for it in (token, BOB)] == [200, 401]
+    server.stop()
+    server.properties["http.listener.name"] = "OTHER"
+    assert server.refused_start() == 78

@@ -85,12 +85,13 @@ impl Inside {
         has_sasl || !config.tls.is_empty() || Authorizer::of(&config.static_broker).is_some()
     }
 
-    /// Whose rules hold: the first listener for clients that has SASL, or else the first.
+    /// Whose rules hold: the listener that is named for HTTP, the first one for clients that has SASL, or else the first.
     pub(crate) fn listener(config: &ServerConfig) -> Option<usize> {
         let mut with_sasl = config
             .for_clients()
             .filter(|it| !config.mechanisms(*it).is_empty());
-        with_sasl.next().or_else(|| config.for_clients().next())
+        let named = config.logins.of_http.or_else(|| with_sasl.next());
+        named.or_else(|| config.for_clients().next())
     }
 
     /// With `counts_loopback`, an open listener on loopback lets in the local callers that have no name.

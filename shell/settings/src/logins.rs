@@ -27,6 +27,8 @@ use java::JavaOptions;
 pub struct LoginConfig {
     /// The listeners with SASL by their index, each with the issuer of its bearer tokens if it takes any.
     pub listeners: BTreeMap<usize, (Arc<LoginRules>, Option<Issuer>)>,
+    /// The one that `http.listener.name` names.
+    pub of_http: Option<usize>,
     /// What this node shows at the listener for brokers of other nodes.
     pub brokers: Option<Credentials>,
     /// What it shows at their listener for the quorum, and what they must show at its own.
@@ -61,6 +63,7 @@ pub(super) fn resolve(given: &Given<'_>, network: &Network) -> Result<LoginConfi
             }
         }
     }
+    logins.of_http = of_http(settings, network, &logins)?;
     let guarded = quorum.as_ref().filter(|name| has_sasl(name));
     logins.quorum = guarded.map(|name| keys(name).for_quorum()).transpose()?;
     let file = flags.bootstrap_password_file.clone();
@@ -75,16 +78,47 @@ pub(super) fn resolve(given: &Given<'_>, network: &Network) -> Result<LoginConfi
             )));
         }
     }
-    // Among the keys that are not read, these would keep somebody out.
-    let is_lost = |it: &&Setting| {
-        let protects = it.name.contains(".expected.") || it.name.ends_with(REAUTH);
-        protects && !logins.listeners.is_empty() && is_misprefixed(&it.name, has_sasl)
-    };
-    if let Some(lost) = settings.iter().find(is_lost) {
-        return Err(ConfigFailure::invalid(lost.problem(UNREAD)));
+    if !logins.listeners.is_empty() {
+        check_prefixes(settings, has_sasl)?;
     }
     check_nodes(given, network, &logins)?;
     Ok(logins)
+}
+
+/// A node that is no broker shares the file, and has no listeners.
+fn of_http(
+    settings: &Settings,
+    network: &Network,
+    logins: &LoginConfig,
+) -> Result<Option<usize>, ConfigFailure> {
+    let setting = settings.get("http.listener.name");
+    let Some(setting) = setting.filter(|it| !it.value.is_empty() && !network.listeners.is_empty())
+    else {
+        return Ok(None);
+    };
+    let mut all = network.listeners.iter();
+    let named = all.position(|it| it.name.eq_ignore_ascii_case(&setting.value));
+    match named
+        .filter(|it| logins.listeners.contains_key(it) && network.broker_listener() != Some(*it))
+    {
+        None => Err(ConfigFailure::invalid(
+            setting.problem("it must name a listener for clients that has SASL"),
+        )),
+        found => Ok(found),
+    }
+}
+
+/// Among the keys that are not read, these would keep somebody out.
+fn check_prefixes(
+    settings: &Settings,
+    has_sasl: impl Fn(&str) -> bool,
+) -> Result<(), ConfigFailure> {
+    let protects = |it: &&Setting| it.name.contains(".expected.") || it.name.ends_with(REAUTH);
+    let mut protecting = settings.iter().filter(protects);
+    match protecting.find(|it| is_misprefixed(&it.name, &has_sasl)) {
+        Some(lost) => Err(ConfigFailure::invalid(lost.problem(UNREAD))),
+        None => Ok(()),
+    }
 }
 
 fn has_sasl(protocols: &BTreeMap<String, String>, listener: &str) -> bool {

@@ -101,6 +101,8 @@ config_keys! { PROCESS:
         "Trusts callers of the console and of the ports for search, registry and REST on localhost. Set it to false behind a proxy or sidecar on the same machine.";
     "formation.timeout.ms" Long ["-1"] between(-1, MOST_MS), ReadOnly Honoured
         "Milliseconds that a majority of the listed nodes waits for the rest before it forms a new cluster. -1 waits for all. With a timeout, wiped nodes form a second cluster while those with data are down.";
+    "http.listener.name" String [] ANY, ReadOnly Honoured
+        "The listener with SASL whose credentials the ports for HTTP take. If it is unset, that is the first one.";
     "log.format" String ["auto"] Validator::OneOf(LOG_FORMATS), ReadOnly Honoured
         "Format of the server's log on stderr; auto is text on a terminal and JSON elsewhere.";
     "log.level" String ["info"] ANY, ReadOnly Honoured
