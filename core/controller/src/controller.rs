@@ -37,6 +37,7 @@ use crate::image::MetadataImage;
 use crate::members::Member;
 use crate::raft_consensus::RaftConsensus;
 use crate::record::{MetadataRecord, decode_batch, encode_batch, level_of, members_of_entry};
+use crate::registry::gap_after_election;
 use crate::replay::ReplayError;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
 use crate::snapshot::decode_with_delta;
@@ -348,9 +349,16 @@ impl Controller {
             failover.note_partitions(records);
         }
         let mut records = Cow::Borrowed(records);
-        let events = self.witness.events(&active.pending, &records);
-        if !events.is_empty() {
-            records.to_mut().extend(events);
+        let mut added = self.witness.events(&active.pending, &records);
+        let registry_topic = &self.config.settings.registry_topic;
+        added.extend(gap_after_election(
+            &active.pending,
+            registry_topic,
+            self.wall_ms,
+            &records,
+        ));
+        if !added.is_empty() {
+            records.to_mut().extend(added);
             data = encode_batch(&records);
         }
         let expected = self.consensus.last_index() + 1;

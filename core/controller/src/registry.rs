@@ -5,6 +5,7 @@ use chronik_model::schema_ids::{FLOOR_KEY, floor_beyond, floor_of};
 use chronik_model::tier::ReturnStep;
 use chronik_model::{ErrorCode, Level, TopicId};
 
+use crate::cause::Cause;
 use crate::controller::Context;
 use crate::image::{MetadataImage, TopicImage};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
@@ -35,15 +36,44 @@ pub(crate) fn check_deletion(
 
 /// The record that leaves a gap, if the topic that loses its records is the registry's.
 pub(crate) fn gap(context: &Context<'_>, topic_id: TopicId) -> Option<MetadataRecord> {
-    let is_due = is_registry(context, topic_id) && context.image.allows_key(FLOOR_KEY).is_ok();
-    is_due.then(|| {
-        let floor = floor_beyond(floor(context.image), context.now.wall_ms);
-        MetadataRecord::ConfigSet(ConfigSet {
-            target: ConfigTarget::Broker(None),
-            key: FLOOR_KEY.to_owned(),
-            value: Some(floor.to_string()),
+    is_registry(context, topic_id).then(|| gap_record(context.image, context.now.wall_ms))?
+}
+
+/// The same if `records`, which are about to be replayed on `image`, give the registry's topic a leader that may lack records.
+pub(crate) fn gap_after_election(
+    image: &MetadataImage,
+    registry_topic: &str,
+    wall_ms: i64,
+    records: &[MetadataRecord],
+) -> Option<MetadataRecord> {
+    let topic = image.topic_by_name(registry_topic)?;
+    let is_unclean = |record: &MetadataRecord| {
+        let MetadataRecord::PartitionChanged(new) = record else {
+            return false;
+        };
+        let old = topic.partition(new.partition);
+        let old = old.filter(|_| new.topic_id == topic.id);
+        old.zip(new.state.leader).is_some_and(|(old, leader)| {
+            // An election that ends a move has that as its cause.
+            let is_elected = old.leader.is_none() && !old.is_eligible(leader);
+            is_elected
+                || (new.state.cause == Cause::Unclean && new.state.leader_epoch > old.leader_epoch)
         })
-    })
+    };
+    (records.iter().any(is_unclean)).then(|| gap_record(image, wall_ms))?
+}
+
+/// The floor behind the next gap, unless the level has no floor.
+pub(crate) fn next_floor(image: &MetadataImage, wall_ms: i64) -> Option<i32> {
+    (image.allows_key(FLOOR_KEY).is_ok()).then(|| floor_beyond(floor(image), wall_ms))
+}
+
+fn gap_record(image: &MetadataImage, wall_ms: i64) -> Option<MetadataRecord> {
+    Some(MetadataRecord::ConfigSet(ConfigSet {
+        target: ConfigTarget::Broker(None),
+        key: FLOOR_KEY.to_owned(),
+        value: Some(next_floor(image, wall_ms)?.to_string()),
+    }))
 }
 
 /// The same if `records`, which were decided for `request`, give up what only the bucket has of a topic.

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use chronik_model::schema_ids::FLOOR_KEY;
 use chronik_model::{LeaderEpoch, NodeId, ProducerId};
 
 use super::{Member, Members, Roles};
@@ -16,6 +17,7 @@ use crate::controller_io::OpenError;
 use crate::delta::MetadataDelta;
 use crate::image::{MetadataImage, PartitionImage};
 use crate::record::{DirectoryId, decode_batch};
+use crate::registry::next_floor;
 use crate::replication_defaults::ReplicationDefaults;
 use crate::request::ControllerSettings;
 use crate::snapshot::encode_snapshot;
@@ -146,7 +148,16 @@ impl Heritage {
                 .0
                 .saturating_add(PRODUCER_ID_LEAP),
         );
+        self.leave_schema_gap(origin);
         Ok((self.begin(members), losses))
+    }
+
+    /// The lost majority may have registered schemas, even the first. `origin` keeps two recoveries of one directory apart.
+    fn leave_schema_gap(&mut self, origin: u64) {
+        if let Some(floor) = next_floor(&self.image, origin.cast_signed()) {
+            let defaults = self.image.broker_configs.entry(None).or_default();
+            defaults.insert(FLOOR_KEY.to_owned(), floor.to_string());
+        }
     }
 
     fn begin(mut self, members: Members) -> ConsensusSnapshot {
