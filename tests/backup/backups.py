@@ -14,24 +14,31 @@ from support.reading import dotted
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
+def without_gap(arguments: tuple[object, ...]) -> tuple[object, ...]:
+    """The tests that use these helpers compare a restored log with its source, also their ends."""
+    return (*arguments, "--skip", 0) if arguments[0] == "restore" else arguments
+
+
 def attempt(*arguments: object, brokers: str | None = None) -> subprocess.CompletedProcess:
-    return command(brokers, "backup", *arguments)
+    return command(brokers, "backup", *without_gap(arguments))
 
 
 def backup(*arguments: object, brokers: str | None = None) -> dict | list:
     """The report of a command that must succeed."""
-    return json_of(brokers, "backup", *arguments)
+    return json_of(brokers, "backup", *without_gap(arguments))
 
 
 def refusal(status: int, *arguments: object, brokers: str | None = None) -> str:
     """All that a command says which must end with this status."""
-    return said_by(brokers, "backup", *arguments, status=status)
+    return said_by(brokers, "backup", *without_gap(arguments), status=status)
 
 
 def begin(*arguments: object, brokers: str) -> subprocess.Popen:
     """A command that runs in the background."""
     pipes = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE, "text": True}
-    return subprocess.Popen(command_line(brokers, "backup", *arguments), preexec_fn=die_with_parent, **pipes)
+    return subprocess.Popen(
+        command_line(brokers, "backup", *without_gap(arguments)), preexec_fn=die_with_parent, **pipes
+    )
 
 
 def wait_for_threads(run: subprocess.Popen) -> None:

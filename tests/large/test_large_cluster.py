@@ -255,7 +255,7 @@ class TestEachSize:
         with subtests.test("drill"):
             assert large.json(f"backup drill --topic {FIRST}", place)["records"] == TOPIC_PARTITIONS
         with subtests.test("restore"):
-            restored = large.json("backup restore", place, on=second)
+            restored = large.json("backup restore --skip 0", place, on=second)
             assert (counts | {"group_offsets": content.offsets}).items() <= restored.items()
         assert_has_content(large, subtests, second)
 

@@ -93,7 +93,8 @@ def work_off(broker: Broker, topic: str, written_ms: int) -> None:
     assert get(member) == {BACKED_OFF: 2}
     assert member.acknowledge((BACKED_OFF, BACKED_OFF, ACCEPT)) == 0
     assert finish(member, 1) == [BLOCKED]
-    watch("the end of all jobs", queue.offsets, lambda it: it == {0: (7, 0)})
+    # The group also passes the offsets that a restore and a failover skip.
+    watch("the end of all jobs", queue.offsets, lambda it: it == {0: (7 + 10**9, 0)})
     assert stored(queue).expired == 0
 
 

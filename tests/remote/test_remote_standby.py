@@ -64,7 +64,9 @@ def test_a_standby_keeps_the_records_of_a_lost_bucket_until_it_is_told(mirror, t
     assert_equal(logs_of([standby], NAME), logs)
     follow_advice(mirror, way)
     if way == "failover":
-        assert_equal(logs_of([standby], NAME), logs)
+        # One batch without records covers the skipped offsets.
+        (kept,) = logs_of([standby], NAME)
+        assert_equal([kept._replace(end=kept.end - 10**9, batches=kept.batches[:-1])], logs)
         return
     wait_edge(standby, NAME, START, 300)
     assert set_aside(standby) == list(range(300 if way == "--set-aside" else 0))

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chronik_cli::transfer::OFFSET_GAP;
 use chronik_cli::transfer::selection::Selection;
 use chronik_client::{
     KeyValue, parse_ago_ms, parse_duration, parse_rate, parse_setting, parse_topic, parse_when,
@@ -95,6 +96,9 @@ pub(crate) struct RestoreOptions {
     /// Whether ACLs and quotas are restored [default: all, if all topics come back to a cluster without others].
     #[arg(long, value_enum, value_name = "WHICH")]
     pub(crate) rules: Option<Rules>,
+    /// Leave so many offsets of each partition unused, so that an offset of a lost record names no new one [default: 1000000000; with --as 0].
+    #[arg(long, value_name = "OFFSETS", value_parser = clap::value_parser!(i32).range(0..=1 << 30))]
+    pub(crate) skip: Option<i32>,
     /// Replicas of each partition [default: as many as it had].
     #[arg(long, value_parser = clap::value_parser!(i16).range(1..), value_name = "N")]
     pub(crate) replicas: Option<i16>,
@@ -110,6 +114,14 @@ pub(crate) struct RestoreOptions {
     /// The cluster's own defaults stay as they are.
     #[arg(skip)]
     pub(crate) keeps_defaults: bool,
+}
+
+impl RestoreOptions {
+    /// Nobody has offsets of a topic with a new name.
+    pub(crate) fn skipped_offsets(&self) -> i64 {
+        let default = if self.rename.is_some() { 0 } else { OFFSET_GAP };
+        self.skip.unwrap_or(default).into()
+    }
 }
 
 /// The values of `--rules`.

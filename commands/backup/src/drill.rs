@@ -73,6 +73,7 @@ pub(crate) fn run(
         .chain([TopicTiering::KEY.to_owned()]);
     let options = RestoreOptions {
         topics: args.topics.clone(),
+        skip: Some(0),
         replicas: Some(1),
         unset: unset.collect(),
         keeps_defaults: true,

@@ -138,6 +138,7 @@ fn carry_out(
             },
             directory: topic.source.directory(index),
             source,
+            end: source.end.saturating_add(plan.options.skipped_offsets()),
         }));
     }
     notes.extend(groups::restore_settings(plan, cluster));

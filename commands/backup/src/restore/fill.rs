@@ -25,6 +25,8 @@ pub(super) struct Filling<'a> {
     /// Where its files lie in the backup.
     pub(super) directory: String,
     pub(super) source: &'a Partition,
+    /// Where new records begin. Readers may have the offsets of records that came after the snapshot.
+    pub(super) end: i64,
 }
 
 impl Filling<'_> {
@@ -43,8 +45,8 @@ impl Filling<'_> {
         let mut end = cluster.append(closed, (begin, begin), Bytes::new())?;
         let mut loaded = (usize::MAX, Bytes::new());
         let mut setbacks = 0;
-        while end <= source.end && setbacks < MAX_SETBACKS {
-            if end == source.end && (source.start == 0 || cluster.trim(closed, source.start)?) {
+        while end <= self.end && setbacks < MAX_SETBACKS {
+            if end == self.end && (source.start == 0 || cluster.trim(closed, source.start)?) {
                 return Ok(());
             }
             let at = source.files.partition_point(|file| file.end <= end);
@@ -55,11 +57,11 @@ impl Filling<'_> {
                     }
                     next_batches(&loaded.1, end)
                 }
-                None if end == source.end => Bytes::new(),
-                // Compaction or an aborted transaction has left no batch at the end. New records must not take its offsets.
+                None if end == self.end => Bytes::new(),
+                // New records must not take the skipped offsets, nor those at the end that compaction or a transaction has left empty.
                 None => {
                     let epoch = source.files.last().map_or(0, |file| file.last_epoch);
-                    empty_batch(end, source.end, LeaderEpoch(epoch))
+                    empty_batch(end, self.end, LeaderEpoch(epoch))
                 }
             };
             work.spend(records.len())?;
@@ -69,7 +71,7 @@ impl Filling<'_> {
         }
         Err(CommandError::Failed(format!(
             "{} [{}] ends at offset {end}, and does not come to {}",
-            self.name, self.partition.partition.0, source.end
+            self.name, self.partition.partition.0, self.end
         )))
     }
 }

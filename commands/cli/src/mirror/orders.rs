@@ -15,6 +15,7 @@ use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Failed, Usage};
 use crate::error::CommandResult;
 use crate::output::{Output, prefixed};
+use crate::transfer::OFFSET_GAP;
 use crate::transfer::schema_ids::leave_gap_behind_copy;
 
 /// Arguments of `mirror promote`.
@@ -59,7 +60,7 @@ pub struct FailoverArgs {
     #[arg(long, required = true)]
     accept_data_loss: bool,
     /// Leave so many offsets of each partition unused, so that an offset of a lost record names no new one.
-    #[arg(long, default_value_t = 0, value_name = "OFFSETS", value_parser = clap::value_parser!(i32).range(0..=1 << 30))]
+    #[arg(long, default_value_t = OFFSET_GAP, value_name = "OFFSETS", value_parser = clap::value_parser!(i32).range(0..=1 << 30))]
     skip: i32,
 }
 
