@@ -315,7 +315,7 @@ impl Shard {
         let deliveries = &mut self.txn.deliveries;
         self.coordinators
             .release_markers(slot, high_watermark, deliveries);
-        (self.coordinators).release_orders(slot, high_watermark, &mut self.state_calls);
+        (self.coordinators).release_orders(slot, high_watermark, replicas, &mut self.state_calls);
         if has_lookups {
             self.lookups.start_due(replicas, slot, out);
         }

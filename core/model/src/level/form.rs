@@ -55,8 +55,8 @@ impl Form<'_> {
             Self::Field("group topics") => FOUR,
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
             Self::Record(24, 1) | Self::Field("unreached") => FOUR,
-            Self::Field("transaction pause") => FOUR,
             Self::Key("chronik.clock.confirmed.ms" | "chronik.unset.defaults") => FOUR,
+            Self::Field("transaction pause") | Self::Tag(83, 10_002) => FOUR,
 
             // Level 3, which is released.
             Self::Field("clock") => THREE,

@@ -137,21 +137,21 @@ impl Shares {
         let slot = slot.expect("a share-partition goes with its leader");
         let replica = &cx.replicas.led(slot).replica;
         let leader_epoch = replica.leader_epoch();
-        // The state is about the log as it was in the epoch of the last write. The high watermark may be stale.
+        let is_from_another = (LeaderEpoch(0)..leader_epoch).contains(&stored.written_epoch);
+        // The state is about the log as it was in the epoch of the last write or reset. The high watermark may be stale.
         if stored.written_epoch.0 >= 0 && !cx.replicas.is_attached(key.partition) {
             if mutant!(ShareCutAtHighWatermark) {
                 machine.cut(replica.high_watermark());
-            } else if !mutant!(ShareStateNotCut) {
+            } else if is_from_another && !mutant!(ShareStateNotCut) {
                 cut(key, slot, stored.written_epoch, &mut machine, cx);
             }
         }
-        // A reset or a restore names no epoch, and the first acknowledgement may be far off.
+        // Below level 4 a reset or a restore names no epoch, and the first acknowledgement may be far off.
         if stored.written_epoch == LeaderEpoch::NONE && !mutant!(ResetStaysWithoutEpoch) {
             machine.store_epoch(cx.replicas.held_log(slot).log_end);
         }
         // Where no end is stored, a back-off that began at this leader ends when the state is dropped. Else members that stay
         // briefly got nothing.
-        let is_from_another = (LeaderEpoch(0)..leader_epoch).contains(&stored.written_epoch);
         if is_from_another && !cx.replicas.view().has_share_supplements() {
             machine.back_off(cx.now.mono);
         }

@@ -190,6 +190,7 @@ impl StateCoordinator {
                     start_offset,
                     ranges,
                     supplement,
+                    written_epoch,
                 },
                 _,
             ) => {
@@ -198,6 +199,7 @@ impl StateCoordinator {
                     start_offset,
                     ranges,
                     supplement,
+                    written_epoch,
                     ..StoredState::absent()
                 };
                 self.initialize(state, log)

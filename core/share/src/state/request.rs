@@ -29,6 +29,8 @@ pub enum StateOp {
         ranges: Vec<StoredRange>,
         /// The same.
         supplement: Supplement,
+        /// The leader epoch of the partition, whose log the offsets are about. It fences nobody, and may be `NONE`.
+        written_epoch: LeaderEpoch,
     },
     /// Fences older leaders and answers with the whole state. Without a state it is `INVALID_REQUEST`.
     Read {

@@ -62,6 +62,7 @@ fn initialize(epoch: i32, start: i64) -> StateOp {
         start_offset: Some(Offset(start)),
         ranges: Vec::new(),
         supplement: Supplement::default(),
+        written_epoch: LeaderEpoch::NONE,
     }
 }
 
@@ -367,6 +368,7 @@ fn requests_and_answers_arrive_as_they_were_sent() {
         start_offset: Some(Offset(5)),
         ranges: ranges.clone(),
         supplement: waiting(),
+        written_epoch: LeaderEpoch(3),
     };
     let whole = StateOp::Write(StateWrite {
         whole: true,

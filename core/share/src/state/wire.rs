@@ -1,7 +1,7 @@
 //! The bodies of Kafka's five APIs for the state of share groups (83 to 87), as requests and as responses.
 //!
 //! All have one shape: a list of topics, each with a list of partitions. What Kafka has no field for is in the tagged fields
-//! 10000 and 10001 of a partition.
+//! 10000 to 10002 of a partition.
 
 use std::sync::Arc;
 
@@ -20,6 +20,8 @@ const OWN_TAG: u32 = 10_000;
 pub const SUPPLEMENT_TAG: u32 = 10_001;
 /// Of the answer to a summary: the number of finished offsets, if it is too large for Kafka's field.
 const FINISHED_TAG: u32 = 10_002;
+/// Of an initialization: the leader epoch of the partition.
+const EPOCH_TAG: u32 = 10_002;
 /// Most topics and partitions of one message together. Each takes much more memory than it needs bytes on the wire.
 const MAX_ENTRIES: usize = 50_000;
 
@@ -98,6 +100,7 @@ impl StateApi {
             it.visit_tags(|tag, mut it| match tag {
                 OWN_TAG => read_own_tag(&mut it, &mut op, &mut sequence),
                 SUPPLEMENT_TAG => read_supplement(&mut it, &mut op),
+                EPOCH_TAG => read_epoch(&mut it, &mut op),
                 _ => Ok(()),
             })?;
             let group = Arc::clone(&group);
@@ -114,6 +117,7 @@ impl StateApi {
                 start_offset: offset_or_none(it.i64()?),
                 ranges: Vec::new(),
                 supplement: Supplement::default(),
+                written_epoch: LeaderEpoch::NONE,
             },
             Self::Read => StateOp::Read {
                 leader_epoch: LeaderEpoch(it.i32()?),
@@ -303,10 +307,16 @@ fn write_op(request: &StateRequest, out: &mut Writer<'_>) {
             start_offset,
             ranges,
             supplement,
+            written_epoch,
         } => {
             out.i32(state_epoch.0);
             out.i64(start_offset.map_or(-1, |start| start.0));
-            write_own_tag(out, |out| write_progress(out, ranges, supplement));
+            let has_epoch = *written_epoch != LeaderEpoch::NONE;
+            out.tag_count(1 + u32::from(has_epoch));
+            out.tag(OWN_TAG, |out| write_progress(out, ranges, supplement));
+            if has_epoch {
+                out.tag(EPOCH_TAG, |out| out.i32(written_epoch.0));
+            }
         }
         StateOp::Read { leader_epoch } => {
             out.i32(leader_epoch.0);
@@ -357,6 +367,13 @@ fn read_own_tag(
         Some(StateOp::Write(write)) => (*sequence, write.whole) = (it.i64()?.max(0), it.i8()? != 0),
         Some(StateOp::Delete { state_epoch }) => *state_epoch = StateEpoch(it.i32()?),
         Some(StateOp::Summary) | None => {}
+    }
+    Ok(())
+}
+
+fn read_epoch(it: &mut Reader<'_>, op: &mut Option<StateOp>) -> Result<(), WireError> {
+    if let Some(StateOp::Initialize { written_epoch, .. }) = op {
+        *written_epoch = LeaderEpoch(it.i32()?).max(LeaderEpoch::NONE);
     }
     Ok(())
 }

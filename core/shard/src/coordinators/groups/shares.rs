@@ -10,7 +10,7 @@ use bytes::Bytes;
 use chronik_coordinator::{GroupCoordinator, Intention, SharePosition, StateAction, StateOrder};
 use chronik_messages::{Asker, CallKind, OFFSETS_TOPIC, ShardCall};
 use chronik_model::batch::partition_for_group;
-use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, ShareSummary, TopicPartition};
+use chronik_model::{ErrorCode, Form, LeaderEpoch, Now, Offset, ShareSummary, TopicPartition};
 use chronik_protocol::calls;
 use chronik_share::state::{ShareKey, StateEpoch, StateOp, StateResponse, decode_progress};
 use chronik_storage::LogSlot;
@@ -85,7 +85,8 @@ impl Host<GroupCoordinator> {
             self.shared.uncommitted.insert(place, order);
         }
         let high_watermark = cx.replicas.committed_end(slot);
-        self.shared.send(slot, high_watermark, cx.state_calls);
+        self.shared
+            .send(slot, high_watermark, cx.replicas, cx.state_calls);
     }
 }
 
@@ -98,7 +99,13 @@ impl Orders {
         }
     }
 
-    fn send(&mut self, slot: LogSlot, high_watermark: Offset, calls: &mut StateCalls) {
+    fn send(
+        &mut self,
+        slot: LogSlot,
+        high_watermark: Offset,
+        replicas: &Replicas,
+        calls: &mut StateCalls,
+    ) {
         let committed = (slot, Offset::ZERO, 0)..=(slot, high_watermark, u64::MAX);
         for (_, order) in self.uncommitted.extract_if(committed, |_, _| true) {
             let key = ShareKey {
@@ -110,7 +117,8 @@ impl Orders {
                 StateAction::Change(intention) => {
                     let token = intention.state_epoch.cast_unsigned().into();
                     self.changing.insert(key.clone(), slot);
-                    calls.call(StateCaller::Group, key, operation(intention), token);
+                    let op = operation(intention, leader_epoch(replicas, key.partition));
+                    calls.call(StateCaller::Group, key, op, token);
                 }
             }
         }
@@ -120,9 +128,15 @@ impl Orders {
 impl Coordinators {
     /// The high watermark of a partition has moved to `end`: the intentions below it can no longer be lost.
     #[inline]
-    pub(crate) fn release_orders(&mut self, slot: LogSlot, end: Offset, calls: &mut StateCalls) {
+    pub(crate) fn release_orders(
+        &mut self,
+        slot: LogSlot,
+        end: Offset,
+        replicas: &Replicas,
+        calls: &mut StateCalls,
+    ) {
         if !self.groups.shared.uncommitted.is_empty() {
-            self.groups.shared.send(slot, end, calls);
+            self.groups.shared.send(slot, end, replicas, calls);
         }
     }
 
@@ -269,7 +283,15 @@ impl Coordinators {
     }
 }
 
-fn operation(intention: Intention) -> StateOp {
+/// The epoch that new offsets of a group are about. If this node is behind, the leader takes them for older, and delivers more.
+fn leader_epoch(replicas: &Replicas, partition: TopicPartition) -> LeaderEpoch {
+    let image = &replicas.view().image;
+    let state = image.partition(partition);
+    let state = state.filter(|_| image.level() >= Form::Tag(83, 10_002).level());
+    state.map_or(LeaderEpoch::NONE, |it| it.leader_epoch)
+}
+
+fn operation(intention: Intention, written_epoch: LeaderEpoch) -> StateOp {
     let state_epoch = StateEpoch(intention.state_epoch);
     match intention.start {
         Some(start) => {
@@ -280,6 +302,7 @@ fn operation(intention: Intention) -> StateOp {
                 start_offset: start.offset,
                 ranges,
                 supplement,
+                written_epoch,
             }
         }
         None => StateOp::Delete { state_epoch },

@@ -208,6 +208,7 @@ impl Bench {
             start_offset: start.map(Offset),
             ranges: Vec::new(),
             supplement: Default::default(),
+            written_epoch: LeaderEpoch::NONE,
         });
     }
 
