@@ -94,6 +94,19 @@ def test_the_way_back_does_not_end_without_the_offsets_of_a_group(here: Side, so
     assert source.committed("early", topic) == 2
 
 
+def test_the_way_back_does_not_end_without_the_new_topics(target: Broker, source: Side, topic: str) -> None:
+    here = Side(target)
+    here.run("mirror", "create", topic, "--from", source.bootstrap, "--topic", f"{topic}*")
+    here.wait_for_copy(topic, source)
+    here.run("mirror", "promote", topic, "--all", "--reverse")
+    for name in (f"{topic}-new", "unrelated"):
+        here.create(name)
+    refusal = here.run("mirror", "reverse", topic, "--finish", status=2)
+    assert f"--without {topic}-new" in refusal and "unrelated" not in refusal and here.takes(topic)
+    here.run("mirror", "reverse", topic, "--finish", "--without", "*-new")
+    assert not here.takes(topic)
+
+
 def test_a_delete_says_that_it_ends_the_way_back(here: Side, topic: str) -> None:
     here.run("mirror", "promote", topic, "--all", "--reverse")
     assert "no topic is left to promote" in here.run("mirror", "promote", topic, "--all", status=1)

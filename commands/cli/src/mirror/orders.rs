@@ -1,12 +1,17 @@
 //! `mirror promote`, `failover`, `reverse` and `unfence`. The first three leave an order in the mirror's document, and watch the
 //! brokers carry it out.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use chronik_client::{BrokerAddress, Target, now_ms, parse_duration, plain, system};
+use chronik_mirror::aside;
 use chronik_mirror::coordinator::{Kind, Order, Outcome, Promotion};
 use chronik_mirror::document::{Source, matches};
-use chronik_protocol::own::mirror::{MirrorChange, MirrorRequest, TopicChange};
+use chronik_model::IntoBTree;
+use chronik_protocol::own::mirror::{
+    DescribedTopic, MirrorChange, MirrorRequest, Phase, TopicChange,
+};
 use clap::{ArgGroup, Args};
 use serde_json::json;
 
@@ -74,6 +79,9 @@ pub struct ReverseArgs {
     /// End the way back to Kafka: fence the topics here, and write their last records and offsets back.
     #[arg(long, conflicts_with_all = ["to", "to_config"])]
     finish: bool,
+    /// Finish although these topics are not written back, with * for any characters.
+    #[arg(long, requires = "finish", value_delimiter = ',', value_name = "TOPIC")]
+    without: Vec<String>,
 }
 
 /// Arguments of `mirror unfence`.
@@ -142,10 +150,43 @@ pub(super) fn failover(args: &FailoverArgs, globals: &GlobalArgs) -> CommandResu
 pub(super) fn reverse(args: &ReverseArgs, globals: &GlobalArgs) -> CommandResult {
     let mut admin = Admin::new(globals)?;
     let kind = match args.finish {
-        true => Kind::HandBack,
+        true => check_all_return(&mut admin, args).map(|()| Kind::HandBack)?,
         false => Kind::Reverse(args.way.source(&mut admin)?),
     };
     give(&mut admin, &args.order, kind)
+}
+
+/// Only topics that came from Kafka are written back. The clients of the others would not find their records there.
+fn check_all_return(admin: &mut Admin, args: &ReverseArgs) -> Result<(), CommandError> {
+    let name = &args.order.name;
+    let (_, document) = admin.read(name)?;
+    let mut settled: BTreeSet<_> = (document.state.written_back().map(str::to_owned)).into_btree();
+    // The brokers say why there is nothing to finish.
+    if settled.is_empty() {
+        return Ok(());
+    }
+    let is_elsewhere = |it: &DescribedTopic| {
+        let mirrored = it.mirrored.as_ref();
+        it.is_fenced || mirrored.is_some_and(|it| *it.mirror != **name || it.phase != Phase::Open)
+    };
+    let described = admin.describe()?.topics.into_iter();
+    settled.extend(described.filter(is_elsewhere).map(|it| it.name));
+    let topics = admin.client.all_topics()?.into_iter();
+    let topics = topics.filter(|it| !it.internal && !it.name.is_internal());
+    let mut left: Vec<_> = topics.map(|it| it.name.to_string()).collect();
+    left.retain(|it| {
+        document.topics.has_topic(it)
+            && !settled.contains(it)
+            && !it.ends_with(aside::SUFFIX)
+            && !args.without.iter().any(|pattern| matches(pattern, it))
+    });
+    if left.is_empty() {
+        return Ok(());
+    }
+    let left = left.join(",");
+    Err(Usage(format!(
+        "these topics are not written back, so Kafka would lack their records: {left}. Nothing was changed. Copy them with MirrorMaker 2 if you need them there, and then add --without {left}"
+    )))
 }
 
 pub(super) fn unfence(args: &UnfenceArgs, globals: &GlobalArgs) -> CommandResult {

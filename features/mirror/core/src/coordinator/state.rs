@@ -180,6 +180,11 @@ impl Kind {
 }
 
 impl State {
+    /// The topics whose new records are produced to the source.
+    pub fn written_back(&self) -> impl Iterator<Item = &str> {
+        self.write_back.keys().map(String::as_str)
+    }
+
     /// Gives an order. A failover replaces another, since that may wait for a source that is gone; but not one that has fenced
     /// topics here. To give an order again changes nothing.
     ///
