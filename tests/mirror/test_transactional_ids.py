@@ -137,3 +137,19 @@ def test_a_transaction_that_times_out_during_the_wait_is_named(here: Side, sourc
     assert f'The transaction of "sink-0-7" in {topic} has timed out' in said
     assert 'Open transactions: "sink-0-7"' in said and '"sink-0-7" end or time out' in trial
     assert here.values(topic) == []
+
+
+def test_a_producer_id_of_two_sources_goes_to_one_transactional_id(here: Side, start_broker) -> None:
+    given = {}
+    for name in ("east", "west"):
+        # At level 0 it counts producer ids from 0, as Kafka does.
+        source = Side(start_broker(SMALL | {"chronik.version.initial": "0"}))
+        given[name] = flink_ids.create(source.bootstrap, [name])[0][0]
+        source.run("cluster", "upgrade", "--finalize")
+        mirror(here, source, name)
+        here.run("mirror", "promote", name, "--all")
+    assert given["east"] == given["west"]
+
+    (east, _), (west, _) = flink_ids.create(here.bootstrap, ["east", "west"])
+
+    assert east == given["east"] != west

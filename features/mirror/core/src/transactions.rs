@@ -243,6 +243,15 @@ impl Import<'_> {
         copies: &mut Vec<ProducerCopy>,
         in_use: &mut InUse,
     ) -> Result<(), Failure> {
+        let owners = Box::pin(self.owners(copies)).await?;
+        let is_taken = |it: &mut ProducerCopy| {
+            let owner = owners.get(&it.producer_id.0);
+            owner.is_some_and(|owner| *owner != it.transactional_id)
+        };
+        for taken in copies.extract_if(.., is_taken) {
+            in_use.count += 1;
+            in_use.named.push(taken.transactional_id);
+        }
         let answers = here::import(self.here, self.mirror, warrant, copies.clone()).await;
         copies.retain(|it| answers.get(&it.transactional_id).is_none_or(Result::is_err));
         for (id, answer) in &answers {
@@ -253,6 +262,24 @@ impl Import<'_> {
         }
         in_use.named.truncate(NAMED_IDS);
         answers.into_values().try_for_each(|it| it.map(drop))
+    }
+
+    /// The transactional ids of this cluster that have the producer ids of these copies. Every Kafka counts those from 0, and two
+    /// producers with one id would end each other's transactions. A coordinator knows only its own ids.
+    async fn owners(&self, copies: &[ProducerCopy]) -> Result<BTreeMap<i64, String>, Failure> {
+        let has_other_source = self.here.handle().view().image.topics().any(|it| {
+            let mirrored = it.mirrored.as_ref();
+            it.restore.is_some() || mirrored.is_some_and(|it| *it.mirror != *self.mirror)
+        });
+        if copies.is_empty() || !has_other_source {
+            return Ok(BTreeMap::new());
+        }
+        let producers = Vec::from_iter(copies.iter().map(|it| it.producer_id.0));
+        let call = calls::list_transactions(&producers, &[]);
+        let (ids, _) = source::whole(self.here, TRANSACTIONS_TOPIC, list(self.here, &call)).await?;
+        let states = describe(self.here, &ids).await?.into_iter();
+        let owners = states.map(|it| (it.producer_id.0, it.transactional_id.to_string()));
+        Ok(owners.into_btree())
     }
 
     fn warn(&self, InUse { count, named }: &InUse) {
