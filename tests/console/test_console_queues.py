@@ -1,5 +1,7 @@
 """The pages of a share group and of clients, on one node and on three."""
 
+import re
+
 import pytest
 from confluent_kafka import Producer
 from playwright.sync_api import expect
@@ -8,7 +10,7 @@ from console.consoles import MARKUP, PATIENCE_S, Api, escaped
 from queues.conftest import servers
 from queues.sharing import REJECT, RELEASE, Member, Queue, connect
 from queues.test_job_commands import DELAY, MINUTE_MS, now_ms, schedule, wait_figures
-from queues.test_share_commands import DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS, run
+from queues.test_share_commands import DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS, read_all, run
 from support.clusters import Cluster
 from support.deadline import wait_until
 from support.harness import ChronikBroker
@@ -82,11 +84,64 @@ def test_a_person_cancels_waiting_records_and_redrives_dead_letters(servers: Clu
     wait_until("the dead letter", PATIENCE_S, preview)
     person.click("Redrive dead letters")
     person.click("Preview")
-    person.sees("This copies 1 record.", person.dialog)
+    person.sees("This copies 1 record to", person.dialog)
     person.click("Redrive")
     person.sees(f"Copied 1 record to {topic}")
     assert member.take() == [(8, 8, 1)]
     person.check_both_widths()
+
+
+def with_dead_letters(server: ChronikBroker, topic: str, settings: dict[str, object]) -> Queue:
+    queue = Queue(server.bootstrap, topic)
+    run(queue, "topic", "create", f"dlq.{topic}", "--config", TAKES_DEAD_LETTERS)
+    queue.configure({DEAD_LETTER_TOPIC: f"dlq.{topic}"} | settings)
+    return queue
+
+
+def test_a_person_finds_waiting_records_and_dead_letters_by_key_and_acts_on_a_row(
+    server: ChronikBroker, topic: str, visit
+):
+    queue, keys = with_dead_letters(server, topic, {DELAY: 0}), [f"{it}{n}" for it in ("dead", "later") for n in "abc"]
+    schedule(queue, [now_ms() - MINUTE_MS] * 3 + [now_ms() + 50 * MINUTE_MS] * 3, [it.encode() for it in keys])
+    member = Member(queue)
+    member.take()
+    assert member.acknowledge((0, 2, REJECT)) == 0
+    wait_figures(queue, lag=0, waiting=3)
+    person = visit(server, f"groups/{queue.group}")
+    letters, waiting = person.rows("Dead letters"), person.rows("Waiting records")
+    for rows, own in ((letters, keys[:3]), (waiting, keys[3:])):
+        expect(rows).to_have_text([re.compile(rf"\d\d:\d\dZ{it}") for it in own])
+    person.check_both_widths()
+    for row, verb, rows, left in (
+        (f"Cancel {topic} 0:4", "Cancel these records", waiting, ["latera", "laterc"]),
+        (f"Redrive {topic} 0:1", "Redrive", letters, ["deada", "deadc"]),
+    ):
+        for button in (row, "Preview", verb):
+            person.click(button)
+        expect(rows).to_have_text([re.compile(it) for it in left])
+    for button in ("Redrive dead letters", "Preview", "Redrive"):
+        person.click(button)
+    person.sees("None waits for a redrive")
+    assert [it["key"] for it in read_all(queue, topic)[6:]] == ["deadb", "deada", "deadc"]
+
+
+def test_each_dead_letter_goes_back_to_its_own_topic(server: ChronikBroker, topic: str):
+    queue, sms = with_dead_letters(server, topic, {"errors.deadletterqueue.copy.record.enable": "true"}), f"{topic}-sms"
+    run(queue, "topic", "create", sms, "--partitions", 3)
+    run(queue, "produce", topic, "gone", "mail")
+    run(queue, "produce", sms, "--partition", 2, "--key", "k", "text")
+    for name, count in ((topic, 2), (sms, 1)):
+        run(queue, "consume", name, "--group", queue.group, "--share", "-n", count, "--acknowledge", "reject")
+    wait_until("three dead letters", PATIENCE_S, lambda: len(read_all(queue, f"dlq.{topic}")) == 3)
+    run(queue, "topic", "delete-records", topic, "--before", 1, "--yes")
+    redrive = lambda **body: Api(server).ask("POST", f"groups/{queue.group}/redrive", body)["items"]
+    counts = lambda **body: [(it["topic"], it["originals"], it["copies"], it["later"]) for it in redrive(**body)]
+    # Anybody could have written that copy, so its topic has to be named.
+    assert counts() == [(topic, 1, 0, 1), (sms, 1, 0, 0)]
+    assert counts(topic=sms, to=sms) == []
+    assert counts(topic=topic, to=topic) == [(topic, 0, 1, 0)] and counts() == []
+    assert [it["value"] for it in read_all(queue, topic)] == ["mail", "mail", "gone"]
+    assert [(it["partition"], it["value"]) for it in read_all(queue, sms)] == [(2, "text")] * 2
 
 
 def test_the_preview_of_a_reset_counts_what_runs_again_and_what_is_dropped(server: ChronikBroker, topic: str):

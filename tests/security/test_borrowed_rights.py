@@ -62,10 +62,10 @@ def test_redrive_leaves_a_record_until_the_group_has_come_to_it(tenants: Tenants
     tenants.run(ANN, "topic", "create", "ann.h.letters", "--partitions", 1)
     for offset in (0, 2, 1):
         imitate_letter(tenants, "ann.h", "pay.jobs", offset)
-    for originals in (1, 0):
+    for originals in (2, 0):
         (row,) = redrive(tenants, "ann.h")
-        assert values(tenants, ANN, "ann.h.again") == ["first"]
-        assert (row["originals"], row["later"]) == (originals, 2)
+        assert values(tenants, ANN, "ann.h.again") == ["first", "second"]
+        assert (row["originals"], row["later"]) == (originals, 1)
     tenants.run(ADMIN, *reset, 3)
     redrive(tenants, "ann.h")
     assert sorted(values(tenants, ANN, "ann.h.again")) == ["first", "second", "third"]

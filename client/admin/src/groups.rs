@@ -24,7 +24,7 @@ pub use cancel::{Cancel, Cancelled};
 pub use describe::{Group, GroupMember, Position, describe};
 pub use lag::{GroupLag, Lags, lags};
 pub use offsets::{Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets, unread};
-pub use redrive::{Redrive, Redriven};
+pub use redrive::{DeadLetter, DeadLetters, Redrive, Redriven, dead_letters};
 pub use reset::{Move, ResetTo, TopicSelection, reset, reset_each, reset_shared};
 pub use shared::{Records, Stored, Unfinished, has_started};
 pub use streams::Tasks;
@@ -124,11 +124,16 @@ struct Committed {
 }
 
 /// Everything that a group has committed, by topic and partition.
-fn committed(client: &mut Client, group: &str) -> ClientResult<Vec<Committed>> {
+fn stored_offsets(client: &mut Client, group: &str) -> ClientResult<Vec<calls::CommittedOffset>> {
     let request = calls::fetch_offsets(group, None);
     let answer = call_coordinator(client, group, &request, |answer| vec![answer.error_code])?;
+    (answer.committed()).or_refused(format_args!("read the offsets of group {group}"))
+}
+
+/// The same with checked names, and without metadata.
+fn committed(client: &mut Client, group: &str) -> ClientResult<Vec<Committed>> {
     let what = &format!("read the offsets of group {group}");
-    let found = answer.committed().or_refused(what)?.into_iter().map(|it| {
+    let found = stored_offsets(client, group)?.into_iter().map(|it| {
         Ok(Committed {
             topic: TopicName::new(&it.topic).map_err(|error| ClientError::cannot(what, error))?,
             partition: it.partition,

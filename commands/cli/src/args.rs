@@ -340,9 +340,15 @@ pub struct RedriveArgs {
     /// The share group.
     #[arg(value_parser = parse_non_empty)]
     pub group: String,
-    /// Topic for the copies. Every group that reads it gets them.
+    /// Topic for the copies. Every group that reads it gets them [default: the topic of each record].
     #[arg(long, value_name = "TOPIC", value_parser = parse_topic)]
-    pub to: TopicName,
+    pub to: Option<TopicName>,
+    /// Only the records of this topic.
+    #[arg(long, value_name = "TOPIC", value_parser = parse_topic)]
+    pub topic: Option<TopicName>,
+    /// Only the dead letter at this place of the topic with the dead letters.
+    #[arg(long, value_name = "PARTITION:OFFSET", value_parser = chronik_admin::groups::Redrive::parse_dead_letter)]
+    pub dead_letter: Option<(PartitionIndex, Offset)>,
     /// Topic with the dead letters [default: the one that the group's settings name].
     #[arg(long, value_name = "TOPIC", value_parser = parse_topic)]
     pub from: Option<TopicName>,

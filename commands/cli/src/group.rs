@@ -123,6 +123,8 @@ fn redrive(args: &RedriveArgs, client: &mut Client) -> ClientResult<Output> {
         group: args.group.clone(),
         from: args.from.clone(),
         to: args.to.clone(),
+        topic: args.topic.clone(),
+        dead_letter: args.dead_letter,
         from_beginning: args.from_beginning,
         key: args.key.clone().map(String::into_bytes),
         since_ms: args.since,
@@ -131,7 +133,7 @@ fn redrive(args: &RedriveArgs, client: &mut Client) -> ClientResult<Output> {
     let counts = redrive.run(client)?;
     if counts.iter().any(|it| it.later > 0) {
         warn(
-            "some dead letters are left, as the group has unfinished records before theirs. Run the command again when it has finished those, or copy to the topic that the records are from",
+            "some dead letters are left. Run the command again for each of their topics, with --topic TOPIC --to TOPIC. For another target, wait until the group has finished the records before theirs",
         );
     }
     if let Some(delay_ms) = redrive.delay_ms(client) {

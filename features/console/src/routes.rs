@@ -44,6 +44,8 @@ pub(crate) const ROUTES: &[Route] = &[
     groups::DESCRIBE,
     groups::DELETE,
     groups::RESET,
+    queues::WAITING,
+    queues::DEAD_LETTERS,
     queues::CANCEL,
     queues::REDRIVE,
     transactions::LIST,

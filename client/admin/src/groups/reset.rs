@@ -323,7 +323,7 @@ fn plan(
             .filter(|it| *it >= 0);
         if from.is_none() && matches!(to, ResetTo::Shift(_)) {
             return Err(ClientError::Usage(format!(
-                "{topic} [{}] has no committed offset to shift: use --to-earliest, --to-latest or --to-offset",
+                "{topic} [{}] has no committed offset to shift. Use --to-earliest, --to-latest or --to-offset",
                 partition.0
             )));
         }
@@ -364,14 +364,22 @@ fn counts(from: i64, unfinished: Option<i64>, log: &Range<i64>, new: i64) -> (i6
     (again.max(0), skipped)
 }
 
-pub(super) fn commit(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {
+fn commit(group: &str, moves: &[Move], client: &mut Client) -> ClientResult<()> {
     let offsets = moves.iter().map(|it| CommittedOffset {
         topic: it.topic.clone(),
         partition: it.partition,
         offset: it.new,
         metadata: String::new(),
     });
-    let call = calls::commit_offsets(group, None, &Vec::from_iter(offsets));
+    commit_offsets(group, &Vec::from_iter(offsets), client)
+}
+
+pub(super) fn commit_offsets(
+    group: &str,
+    offsets: &[CommittedOffset],
+    client: &mut Client,
+) -> ClientResult<()> {
+    let call = calls::commit_offsets(group, None, offsets);
     let failed = call_coordinator(client, group, &call, Vec::clone)?;
     let what = format!("reset the offsets of group {group}");
     match failed.first().copied() {

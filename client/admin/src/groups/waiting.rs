@@ -162,6 +162,6 @@ fn read(
     read_as(client, partition, offset, isolation)
 }
 
-fn key_text(key: &[u8]) -> String {
+pub(super) fn key_text(key: &[u8]) -> String {
     String::from_utf8_lossy(key.get(..KEY_BYTES).unwrap_or(key)).into_owned()
 }

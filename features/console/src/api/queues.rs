@@ -1,6 +1,8 @@
-//! Changes to the records of a share group.
+//! The waiting records and dead letters of a share group, and changes to them.
 
-use chronik_admin::groups::{Cancel, Cancelled, Redrive, Redriven};
+use chronik_admin::groups::{
+    self, Cancel, Cancelled, DeadLetters, Redrive, Redriven, WaitingRecord,
+};
 use chronik_client::shape::Described;
 use chronik_client::shape::Shape::{Integer, List, Text};
 use chronik_http::{Need, Problem};
@@ -30,11 +32,13 @@ pub(crate) const REDRIVE: Route = Route {
     id: "redrive_dead_letters",
     method: "POST",
     path: "/v1/groups/{group}/redrive",
-    about: "Copies the records behind the dead letters of a share group to a topic, without those of an earlier redrive.",
+    about: "Copies the records behind the dead letters of a share group back, without those of an earlier redrive.",
     need: Need::Change,
     query: &[DRY_RUN],
     body: fields! {
-        has "to": Text, "The topic for the copies. Every group that reads it gets them.";
+        may "to": Text, "The topic for the copies. Without it each goes to its own. Every group that reads it gets them.";
+        may "topic": Text, "Only the records of this topic.";
+        may "dead_letter": Text, "Only this dead letter, as their list names it.";
     },
     answer: &[
         COMMAND,
@@ -44,6 +48,47 @@ pub(crate) const REDRIVE: Route = Route {
     ],
     handler: Some(redrive),
 };
+
+pub(crate) const WAITING: Route = Route {
+    id: "list_waiting_records",
+    method: "POST",
+    path: "/v1/groups/{group}/waiting",
+    about: "The records of a share group that wait for their time.",
+    need: Need::Read,
+    query: &[],
+    body: &[],
+    answer: &[
+        COMMAND,
+        fields! {
+            has "items": List(&WaitingRecord::SHAPE), "The 100 that are due first.";
+            has "not_listed": Integer, "Those that their leader finds only once a member has fetched.";
+        },
+    ],
+    handler: Some(waiting),
+};
+
+pub(crate) const DEAD_LETTERS: Route = Route {
+    id: "list_dead_letters",
+    path: "/v1/groups/{group}/dead-letters",
+    about: "The dead letters of a share group that no redrive has taken.",
+    answer: &[DeadLetters::FIELDS],
+    handler: Some(dead_letters),
+    ..WAITING
+};
+
+fn waiting(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let name = call.input.text("group");
+    let group = groups::describe(&mut call.client, name)?;
+    let items = group.next_due(&mut call.client)?;
+    let command = Command::new("group describe --records").on(&[name]);
+    let found = json!({ "items": items, "not_listed": group.unlisted_waiting() });
+    Ok(merged([found, command.fields()]))
+}
+
+fn dead_letters(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let found = groups::dead_letters(&mut call.client, call.input.text("group"))?;
+    Ok(json!(found))
+}
 
 fn cancel(call: &mut Call<'_>) -> Result<Value, Problem> {
     let topic = call.topic()?.name;
@@ -68,10 +113,16 @@ fn cancel(call: &mut Call<'_>) -> Result<Value, Problem> {
 }
 
 fn redrive(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let to = call.input.word("to").map(|_| call.target("to"));
+    let topic = call.input.word("topic").map(|_| call.topic());
+    let dead_letter = call.input.word("dead_letter");
+    let dead_letter = dead_letter.map(|it| parsed(&it, "dead_letter", Redrive::parse_dead_letter));
     let redrive = Redrive {
         group: call.input.text("group").to_owned(),
         from: None,
-        to: call.target("to")?.name,
+        to: to.transpose()?.map(|it| it.name),
+        topic: topic.transpose()?.map(|it| it.name),
+        dead_letter: dead_letter.transpose()?,
         from_beginning: false,
         key: None,
         since_ms: None,
@@ -79,6 +130,8 @@ fn redrive(call: &mut Call<'_>) -> Result<Value, Problem> {
     };
     let command = Command::new("group redrive")
         .option("to", call.input.word("to"))
+        .option("topic", call.input.word("topic"))
+        .option("dead-letter", call.input.word("dead_letter"))
         .flag("execute", redrive.execute)
         .on(&[&redrive.group]);
     let items = redrive.run(&mut call.client)?;

@@ -8,6 +8,8 @@ export const REFRESH_MS = 3000;
 /** For a list in the order of a figure. The nodes are asked about all its items, and its rows move. */
 export const SORTED_MS = 10_000;
 const RARE_MS = 60_000;
+/** Lists that read records, and so take POST. */
+const READS = /^groups\/[^/]*\/(waiting|dead-letters)$/;
 
 export class Problem extends Error {
   constructor(
@@ -27,7 +29,7 @@ export async function call<T>(method: string, path: string, body?: object, signa
   const headers: Record<string, string> = { "x-requested-with": "console" };
   if (login.authorization) headers["authorization"] = login.authorization;
   if (body) headers["content-type"] = "application/json";
-  const doubt = method === "GET" || /\/(tail|search|check)$|\/record\?|dry_run/.test(path) ? "" : ". The change may have been made";
+  const doubt = method === "GET" || READS.test(path) || /\/(tail|search|check)$|\/record\?|dry_run/.test(path) ? "" : ". The change may have been made";
   const noAnswer = new Problem(NO_ANSWER, `the node does not answer${doubt}`);
   let response: Response, text: string, answer;
   try {
@@ -100,7 +102,7 @@ export function usePoll<T>(path: string | undefined, patienceMs = 30_000, pauseM
       repeat(async (ended) => {
         if (!path) return;
         try {
-          const data = await call<T>("GET", path, undefined, AbortSignal.any([ended, AbortSignal.timeout(patienceMs)]));
+          const data = await call<T>(READS.test(path) ? "POST" : "GET", path, READS.test(path) ? {} : undefined, AbortSignal.any([ended, AbortSignal.timeout(patienceMs)]));
           if (!ended.aborted) setState({ data, at: Date.now() });
         } catch (error) {
           const problem = error as Problem;

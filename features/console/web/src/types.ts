@@ -338,7 +338,33 @@ export interface GroupDetail extends Group, Figures<Lag> {
 }
 
 export interface Redriven extends Done {
-  items: { topic: string; partition: number; originals: number; copies: number; missing: number }[];
+  items: { topic: string; partition: number; originals: number; copies: number; missing: number; later: number }[];
+}
+
+export interface Place {
+  topic: string;
+  partition: number;
+  offset: number;
+  key: string | null;
+}
+
+export interface Waiting {
+  items: (Place & { due_ms: number })[];
+  not_listed: number;
+}
+
+export interface DeadLetter extends Place {
+  dead_letter: string;
+  at_ms: number;
+  attempts: number | null;
+  reason: string | null;
+  missing: boolean;
+}
+
+export interface DeadLetters {
+  topic: string | null;
+  items: DeadLetter[];
+  complete: boolean;
 }
 
 export interface Client extends Record<"instance" | "client_id" | "software" | "version" | "principal" | "host", string> {

@@ -6,7 +6,7 @@ import { count, duration, NONE, number, ZONE } from "../format";
 import { Action, Card, type Column, Loaded, Missing, Note, Pager, Table, Title } from "../parts";
 import type { Done, GroupDetail, Moves } from "../types";
 import { Behind, GroupState } from "./groups";
-import { CancelDialog, DeadLetterErrors, Queue, RedriveDialog } from "./queue";
+import { CancelDialog, DeadLetterErrors, Jobs, Queue, RedriveDialog } from "./queue";
 
 const TARGETS = {
   earliest: "The oldest record",
@@ -24,10 +24,12 @@ const TASKS: Column<GroupDetail["members"][number]>[] = [
 export function GroupPage({ name }: { name: string }) {
   const [start, setStart] = useState(0);
   const [open, setOpen] = useState<"reset" | "cancel" | "redrive" | "delete">();
+  const [changes, setChanges] = useState(0);
   const group = usePoll<GroupDetail>(url`groups/${name}?start=${start}`);
 
   function close() {
     setOpen(undefined);
+    setChanges(changes + 1);
     group.reload();
   }
 
@@ -56,6 +58,7 @@ export function GroupPage({ name }: { name: string }) {
         )}
       </Title>
       <Loaded polled={group}>{(data) => <Detail group={data} start={start} go={setStart} />}</Loaded>
+      {group.data?.type === "share" && <Jobs group={group.data} occasion={changes} onChange={close} />}
       {open === "reset" && <ResetDialog name={name} group={group.data} onClose={close} />}
       {open === "cancel" && <CancelDialog name={name} topics={group.data?.topics ?? []} onClose={close} />}
       {open === "redrive" && <RedriveDialog name={name} topics={group.data?.topics ?? []} onClose={close} />}

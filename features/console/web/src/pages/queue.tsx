@@ -1,10 +1,11 @@
 // The parts of a group's page that only a share group has.
 
-import { call, url } from "../api";
+import { useContext, useState } from "preact/hooks";
+import { call, SORTED_MS, url, usePoll } from "../api";
 import { Choice, Dialog, Field, type Values } from "../dialog";
-import { count, duration, NONE, number, sentence } from "../format";
-import { Badge, Card, Note, Pager, Table } from "../parts";
-import type { Done, GroupDetail, Redriven } from "../types";
+import { count, duration, moment, NONE, number, sentence } from "../format";
+import { Action, Badge, Card, type Column, Loaded, Note, Pager, Shell, Table } from "../parts";
+import type { DeadLetter, DeadLetters, Done, GroupDetail, Place, Redriven, Waiting } from "../types";
 
 const STATES = {
   available: ["plain", "waits for a member"],
@@ -48,7 +49,7 @@ export const Queue = ({ group, start, go }: { group: GroupDetail; start: number;
           ["Held", (it) => number(it.held), "number"],
           ["Delayed", (it) => number(it.delayed), "number"],
           ["Expired", (it) => number(it.expired), "number"],
-          ["Given up", (it) => number(it.given_up), "number"],
+          ["Dropped", (it) => number(it.given_up), "number"],
           ["Waiting", (it) => number(it.waiting), "number"],
           ["Next", (it) => until(it.next_due_ms), "number"],
           ["Blocked", (it) => number(it.blocked), "number"],
@@ -76,13 +77,93 @@ export const Queue = ({ group, start, go }: { group: GroupDetail; start: number;
   </>
 );
 
-interface Change {
+const PLACE: Column<Place>[] = [
+  ["Key", (it) => it.key ?? NONE, "mono name"],
+  ["Topic", (it) => it.topic, "name"],
+  ["Partition", (it) => it.partition, "number"],
+  ["Offset", (it) => <a href={url`#/topics/${it.topic}?mode=offset&partition=${it.partition}&q=${it.offset}`}>{it.offset}</a>, "number"],
+];
+
+const named = (it: Place) => `${it.topic} ${it.partition}:${it.offset}`;
+
+/** The node reads records for these lists, so they are asked for rarely, and when `occasion` changes. */
+export function Jobs({ group, occasion, onChange }: { group: GroupDetail; occasion: number; onChange: () => void }) {
+  const why = useContext(Shell).session.no_records;
+  const name = group.group;
+  const all = group.partitions.reduce((sum, it) => sum + (it.waiting ?? 0), 0);
+  const path = (list: string) => (why ? undefined : url`groups/${name}/${list}`);
+  const waiting = usePoll<Waiting>(all ? path("waiting") : undefined, undefined, SORTED_MS, String(occasion));
+  const letters = usePoll<DeadLetters>(path("dead-letters"), undefined, SORTED_MS, String(occasion));
+  const [[record, letter], choose] = useState<[Place?, DeadLetter?]>([]);
+  function close() {
+    choose([]);
+    onChange();
+  }
+  const button = (verb: string, it: Place, onClick: () => void) => (
+    <Action kind="small" label={`${verb} ${named(it)}`} onClick={onClick}>
+      {verb}
+    </Action>
+  );
+  if (why) return <Note tone="plain">{sentence(why)}</Note>;
+  return (
+    <>
+      {all > 0 && (
+        <Card title="Waiting records">
+          <Loaded polled={waiting}>
+            {({ items, not_listed }) => (
+              <>
+                <Table
+                  name="Waiting records"
+                  rows={items}
+                  columns={[["Due", (it) => moment(it.due_ms), "time"], ...PLACE, ["", (it) => button("Cancel", it, () => choose([it])), "number"]]}
+                />
+                {not_listed > 0 && <p class="dim">{count(not_listed, "record")} can be listed only once a member has fetched.</p>}
+                {items.length >= 100 && <p class="dim">These are due first.</p>}
+              </>
+            )}
+          </Loaded>
+        </Card>
+      )}
+      <Card title="Dead letters">
+        <Loaded polled={letters}>
+          {({ topic, items, complete }) => (
+            <>
+              <Table
+                name="Dead letters"
+                rows={items}
+                empty={!topic ? "The group keeps none. Its setting errors.deadletterqueue.topic.name names a topic for them." : complete ? "None waits for a redrive." : ""}
+                columns={[
+                  ["Given up", (it) => moment(it.at_ms), "time"],
+                  ...PLACE,
+                  ["Attempts", (it) => number(it.attempts), "number"],
+                  ["Reason", (it) => it.reason ?? NONE, "wrap dim"],
+                  ["", (it) => (it.missing ? "record gone" : button("Redrive", it, () => choose([undefined, it]))), "number"],
+                ]}
+              />
+              {topic && (
+                <p class="dim">
+                  {!complete && "There may be more. "}The topic <a href={url`#/topics/${topic}`}>{topic}</a> has all, also those that a redrive has taken.
+                </p>
+              )}
+            </>
+          )}
+        </Loaded>
+      </Card>
+      {record && <CancelDialog name={name} topics={[record.topic]} only={record} onClose={close} />}
+      {letter && <RedriveDialog name={name} topics={[letter.topic]} only={letter} onClose={close} />}
+    </>
+  );
+}
+
+interface Change<T> {
   name: string;
   topics: string[];
+  /** The row that was chosen. */
+  only?: T;
   onClose: () => void;
 }
 
-export function CancelDialog({ name, topics, onClose }: Change) {
+export function CancelDialog({ name, topics, only, onClose }: Change<Place>) {
   const send = (values: Values, query: string) =>
     call<Done>("POST", url`groups/${name}/cancel` + query, { topic: values("topic"), partition: Number(values("partition")), offsets: values("offsets") });
   return (
@@ -97,36 +178,55 @@ export function CancelDialog({ name, topics, onClose }: Change) {
       <Choice name="Topic" field="topic" options={topics} />
       <div class="row even">
         <Field name="Partition">
-          <input name="partition" type="number" min="0" defaultValue="0" required />
+          <input name="partition" type="number" min="0" defaultValue={String(only?.partition ?? 0)} required />
         </Field>
         <Field name="Offsets" hint="3, or 3-5">
-          <input name="offsets" autocomplete="off" required />
+          <input name="offsets" autocomplete="off" defaultValue={only && String(only.offset)} required />
         </Field>
       </div>
     </Dialog>
   );
 }
 
-export function RedriveDialog({ name, topics, onClose }: Change) {
-  const send = (values: Values, query: string) => call<Redriven>("POST", url`groups/${name}/redrive` + query, { to: values("to") });
-  const sum = (done: Redriven) => count(done.items.reduce((all, it) => all + it.originals + it.copies, 0), "record");
-  const show = (found: Redriven) => {
-    const missing = found.items.reduce((all, it) => all + it.missing, 0);
+export function RedriveDialog({ name, topics, only, onClose }: Change<DeadLetter>) {
+  const send = (values: Values, query: string) =>
+    call<Redriven>("POST", url`groups/${name}/redrive` + query, { to: values("to").trim() || undefined, topic: values("topic") || undefined, dead_letter: only?.dead_letter });
+  const ask = async (values: Values) => ({ ...(await send(values, "?dry_run=true")), to: values("to").trim() });
+  const sum = (done: Redriven, of: "missing" | "later") => done.items.reduce((all, it) => all + it[of], 0);
+  /** How many records go to which topic. */
+  function copies({ items }: Redriven, to: string): string {
+    const sums = new Map<string, number>();
+    for (const it of items) sums.set(to || it.topic, (sums.get(to || it.topic) ?? 0) + it.originals + it.copies);
+    return [...sums].flatMap(([topic, all]) => (all ? `${count(all, "record")} to ${topic}` : [])).join(", and ") || "no record";
+  }
+  const show = (found: Redriven & { to: string }) => {
+    const [missing, later] = [sum(found, "missing"), sum(found, "later")];
     return (
-      <Note tone={missing ? "warn" : "plain"}>
-        This copies {sum(found)}.{missing > 0 && ` It leaves out ${count(missing, "dead letter")} without a copy, whose originals are gone.`}
+      <Note tone={missing || later ? "warn" : "plain"}>
+        This copies {copies(found, found.to)}.{missing > 0 && ` It leaves out ${count(missing, "dead letter")} without a copy, whose originals are gone.`}
+        {later > 0 && ` It keeps ${count(later, "dead letter")} for later. To take those now, choose their topic, and name it as the target too.`}
       </Note>
     );
   };
   async function submit(values: Values): Promise<[string, Done]> {
     const done = await send(values, "");
-    return [`Copied ${sum(done)} to ${values("to")}.`, done];
+    return [`Copied ${copies(done, values("to").trim())}.`, done];
   }
   return (
-    <Dialog title={`Redrive the dead letters of ${name}`} verb="Redrive" preview={{ ask: (values) => send(values, "?dry_run=true"), show }} submit={submit} onClose={onClose}>
-      <p>This takes the dead letters that no earlier redrive has taken. Every group that reads the target gets their records again.</p>
+    <Dialog title={only ? `Redrive ${named(only)}` : `Redrive the dead letters of ${name}`} verb="Redrive" preview={{ ask, show }} submit={submit} onClose={onClose}>
+      <p>{!only && "This takes the dead letters that no earlier redrive has taken. "}Every group that reads the target gets the records again.</p>
+      {!only && (
+        <Field name="Records of">
+          <select name="topic">
+            <option value="">All topics</option>
+            {topics.map((it) => (
+              <option key={it}>{it}</option>
+            ))}
+          </select>
+        </Field>
+      )}
       <Field name="Target topic">
-        <input name="to" autocomplete="off" spellcheck={false} defaultValue={topics[0]} required />
+        <input name="to" autocomplete="off" spellcheck={false} defaultValue={only?.topic} placeholder="each to its own" />
       </Field>
     </Dialog>
   );
