@@ -1,6 +1,7 @@
 """Users, ACLs and quotas in the console: the routes, their guards, and the pages."""
 
 import base64
+import re
 import shlex
 import subprocess
 from contextlib import closing
@@ -12,6 +13,7 @@ from playwright.sync_api import expect
 from console.consoles import FROM_NETWORK, MARKUP, PATIENCE_S, Api, escaped
 from security.acls import AUTHORIZER, PREFIXED, Acl, grant
 from security.logins import ADMIN, FAILED, SHA_256, SHA_512, Login, Session, bootstrap, round_trip, sasl_listener
+from support.deadline import wait_until
 from support.harness import SMALL_JOURNAL, ChronikBroker, server_binary, write_properties
 
 pytestmark = pytest.mark.chronik_only
@@ -125,6 +127,29 @@ def test_the_only_administrator_can_not_lock_himself_out(guarded: ChronikBroker)
     deny = {"permission": "deny", "principal": "User:*", "operations": ["alter"], "cluster": True}
     assert "lock you out" in api.ask("POST", "acls", deny, 400)["detail"]
     api.ask("POST", "acls", READ)
+
+
+def test_a_user_of_one_topic_sees_no_other_table_and_no_error(new_broker, visit, tmp_path):
+    server = new_broker(properties=AUTHORIZER | {"chronik.table.url": str(tmp_path / "lake")})
+    server.properties |= sasl_listener(server, SHA_256, SHA_512)
+    bootstrap(server)
+    server.start()
+    admin = api_of(server, ADMIN)
+    admin.ask("POST", "users", {"user": ANN.user, "password": ANN.secret})
+    admin.ask("POST", "acls", READ)
+    for name in ("t", "salaries"):
+        admin.ask("POST", "topics", {"topic": name, "config": {"chronik.table.enable": "true"}})
+    wait_until("the table", PATIENCE_S, lambda: "salaries" in str(admin.get("cluster/status")))
+    person = visit(server)
+    person.fill(User=ANN.user, Password=ANN.secret)
+    person.click("Log in")
+    for page in ("Overview", "Tables", "Nodes"):
+        person.follow(page)
+        person.sees(page, person.page.get_by_role("heading", level=1))
+        person.sees("needs Describe on")
+        expect(person.page.get_by_role("alert")).to_have_count(0)
+        assert not re.search("salaries|No answer", person.page.inner_text("body"))
+    person.check_page()
 
 
 def test_an_acl_that_no_topic_can_match_is_refused(guarded: ChronikBroker):

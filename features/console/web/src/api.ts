@@ -106,7 +106,7 @@ export function usePoll<T>(path: string | undefined, patienceMs = 30_000, pauseM
           if (!ended.aborted) setState({ data, at: Date.now() });
         } catch (error) {
           const problem = error as Problem;
-          if (!ended.aborted) setState((old) => ([403, 404].includes(problem.status) ? { problem } : { ...old, problem }));
+          if (!ended.aborted) setState((old) => (problem.status === 401 ? {} : [403, 404].includes(problem.status) ? { problem } : { ...old, problem }));
         }
       }, pauseMs),
     [path, round, occasion],

@@ -51,10 +51,10 @@ const FIRST_PAINT_MS = 300;
 
 function App() {
   const path = usePath();
-  const status = usePoll<Status>("cluster/status", STATUS_PATIENCE_MS);
   const [session, setSession] = useState<Session>({ no_records: null, no_changes: null });
   const [refusal, setRefusal] = useState<Problem>();
   const [user, setUser] = useState("");
+  const status = usePoll<Status>(refusal ? undefined : "cluster/status", STATUS_PATIENCE_MS);
   const [told, setTold] = useState<[string, string?, string[]?]>();
   login.onRefused = (problem) => {
     setRefusal(problem);
@@ -69,8 +69,8 @@ function App() {
   useLayoutEffect(() => void (toldAt.current !== currentPath() && setTold(undefined)), [currentPath()]);
   // Any other failure comes again on the page, which has the place for it.
   useEffect(() => void call<Session>("GET", "session").then(setSession, () => {}), [user]);
-  const findings = useFindings(refusal ? undefined : status.data, user);
-  const [tone, word] = status.problem ? (["bad", "No answer"] as const) : status.data ? health(status.data, findings) : [];
+  const findings = useFindings(refusal ? undefined : status.data);
+  const [tone, word] = status.problem && status.problem.status !== 403 ? (["bad", "No answer"] as const) : status.data ? health(status.data, findings) : [];
 
   function enter(name: string) {
     setUser(name);

@@ -97,7 +97,7 @@ export function Loaded<T>({ polled, children }: { polled: Polled<T>; children: (
   const { data, problem } = polled;
   return (
     <>
-      {problem && !(data && problem.status === NO_ANSWER) && <Note tone="bad">{sentence(problem.message)}</Note>}
+      {problem && !(data && problem.status === NO_ANSWER) && <Note tone={problem.status === 403 ? "plain" : "bad"}>{sentence(problem.message)}</Note>}
       {data ? children(data) : !problem && <p class="dim loading">Loading{"\u2026"}</p>}
     </>
   );

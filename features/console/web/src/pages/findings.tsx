@@ -15,17 +15,16 @@ export interface Findings {
 }
 
 /** Nothing is asked without a status. */
-export function useFindings(status: Status | undefined, user: string): Findings {
-  // What was found is asked for again when either changes.
-  const round = `${user} ${status?.healed.ok}`;
+export function useFindings(status: Status | undefined): Findings {
+  // A node that goes or comes back changes what is found.
+  const round = String(status?.healed.ok);
   const quick = usePoll<Page<Finding>>(status && "cluster/findings?only=status", undefined, SORTED_MS, round);
   const rest = useRare<Page<Finding>>(status && "cluster/findings?only=rest", round);
   const all = [quick, rest].flatMap((it) => it.data?.items ?? []);
-  const problem = quick.problem ?? rest.problem;
   return {
     items: ["problem", "warning"].flatMap((level) => all.filter((it) => it.level === level)),
     areKnown: !!quick.data,
-    gap: problem && (problem.status === 403 ? "that needs Describe on the cluster" : problem.message),
+    gap: (quick.problem ?? rest.problem)?.message,
   };
 }
 

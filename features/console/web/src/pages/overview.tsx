@@ -1,7 +1,7 @@
 import { type Polled, usePoll } from "../api";
 import { TrafficCharts } from "../chart";
 import { count, duration, NONE, rate, sentence, size, timeLeft } from "../format";
-import { Answer, Card, Loaded, Missing, Table, Title } from "../parts";
+import { Answer, Card, Loaded, Missing, Note, Table, Title } from "../parts";
 import type { Activity, Status } from "../types";
 import { type Findings, FindingsCard, health } from "./findings";
 import { State } from "./nodes";
@@ -9,23 +9,23 @@ import { Tiers } from "./tiers";
 import { Hanging } from "./transactions";
 
 export function Overview({ status, findings }: { status: Polled<Status>; findings: Findings }) {
-  const activity = usePoll<Activity>("cluster/activity");
+  const isDenied = status.problem?.status === 403;
+  const activity = usePoll<Activity>(isDenied ? undefined : "cluster/activity");
   const figures = (id: number) => activity.data?.nodes.find((it) => it.node === id);
+  if (isDenied) return <Denied />;
   return (
     <>
       <Title text="Overview" />
       <Loaded polled={status}>{(data) => <Health status={data} findings={findings} />}</Loaded>
       <FindingsCard items={findings.items} />
-      {activity.problem?.status !== 403 && (
-        <Loaded polled={activity}>
-          {(data) => (
-            <>
-              <Missing nodes={data.not_answered} />
-              <TrafficCharts of={data} />
-            </>
-          )}
-        </Loaded>
-      )}
+      <Loaded polled={activity}>
+        {(data) => (
+          <>
+            <Missing nodes={data.not_answered} />
+            <TrafficCharts of={data} />
+          </>
+        )}
+      </Loaded>
       {status.data && (
         <Card title="Nodes">
           <Table
@@ -63,6 +63,15 @@ export function Overview({ status, findings }: { status: Polled<Status>; finding
     </>
   );
 }
+
+const Denied = () => (
+  <>
+    <Title text="Overview" />
+    <Note tone="plain">
+      The state of the cluster needs Describe on it. You can see your <a href="#/topics">topics</a> and <a href="#/groups">groups</a>.
+    </Note>
+  </>
+);
 
 function Health({ status, findings }: { status: Status; findings: Findings }) {
   const [tone, word] = health(status, findings);
