@@ -89,6 +89,15 @@ def mirrored(here: Side, source: Side, topic: str, *settings: str) -> None:
     here.wait_for_copy(topic, source)
 
 
+def test_a_copy_needs_as_many_replicas_in_sync_as_its_source(here: Side, source: Side, topic: str) -> None:
+    mirrored(here, source, topic, "min.insync.replicas=1")
+    assert here.settings(topic) == {}
+
+    source.run("config", "set", "--topic", topic, "min.insync.replicas=2")
+
+    becomes("the settings", lambda: here.settings(topic), {"min.insync.replicas": "2"})
+
+
 def test_topics_partitions_and_settings_follow(here: Side, source: Side, topic: str) -> None:
     mirrored(here, source, topic, "retention.ms=123456789", "segment.ms=7654321", "flush.messages=100")
     assert here.described(topic)["topicId"] == source.described(topic)["topicId"]

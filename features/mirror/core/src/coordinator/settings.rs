@@ -124,7 +124,7 @@ async fn note_purges(mirror: &MirrorCoordinator, topics: &[(&TopicName, i64)]) -
 pub(super) fn defaults(mirror: &MirrorCoordinator) -> Settings {
     let view = mirror.handle.view();
     let all = describe_topic(&Settings::new(), &view.layers()).into_iter();
-    let all = all.filter(|it| INHERITED_KEYS.contains(&it.key.name));
+    let all = all.filter(|it| is_inherited(it.key.name));
     all.filter_map(|it| Some((it.name.into_owned(), it.value?)))
         .into_btree()
 }
@@ -146,7 +146,7 @@ pub(super) async fn describe(
         let answer = (found.remove(name.as_str())).unwrap_or(Err(BrokerError::LEFT_OUT));
         let ConfigValues { own, mut inherited } =
             answer.map_err(|it| Failure::refused(it.code, what))?;
-        inherited.retain(|key, _| INHERITED_KEYS.contains(&key.as_str()));
+        inherited.retain(|key, _| is_inherited(key));
         Ok(Described { own, inherited })
     });
     Ok(answers.collect())
@@ -180,7 +180,9 @@ impl Described {
         let differing = inherited.filter(|(key, value)| defaults.get(*key) != Some(value));
         let (mut wanted, mut left_out) = (Settings::new(), BTreeSet::new());
         for (key, value) in differing.chain(&self.own) {
-            if is_local(key) || check_topic_update(key, value).is_err() {
+            if key == MIN_ISR {
+                wanted.extend(is_above(value, defaults).then(|| (key.clone(), value.clone())));
+            } else if is_local(key) || check_topic_update(key, value).is_err() {
                 left_out.insert(key.clone());
             } else if key != SIZE_KEY || !self.is_fenced() {
                 wanted.insert(key.clone(), value.clone());
@@ -206,12 +208,23 @@ impl Described {
 fn edits(present: &Settings, wanted: &Settings, is_fenced: bool) -> ConfigEdits {
     let new = wanted
         .iter()
-        .filter(|(key, value)| present.get(*key) != Some(value));
+        .filter(|(key, value)| present.get(*key) != Some(value))
+        .filter(|(key, value)| *key != MIN_ISR || is_above(value, present));
     let stays =
         |key: &str| wanted.contains_key(key) || is_local(key) || (is_fenced && key == SIZE_KEY);
     let old = present.keys().filter(|key| !stays(key));
     let new = new.map(|(key, value)| (key.clone(), Some(value.clone())));
     new.chain(old.map(|key| (key.clone(), None))).collect()
+}
+
+fn is_inherited(key: &str) -> bool {
+    key == MIN_ISR || INHERITED_KEYS.contains(&key)
+}
+
+/// A copy gets the source's `min.insync.replicas` only where that asks for more.
+fn is_above(min_isr: &str, here: &Settings) -> bool {
+    let number = |text: &str| text.trim().parse::<u32>().ok();
+    number(min_isr) > here.get(MIN_ISR).and_then(|it| number(it))
 }
 
 /// Whether a key is about the brokers of one cluster. A move must not switch syncing off, for one.
@@ -220,6 +233,7 @@ fn is_local(key: &str) -> bool {
     key.ends_with(".throttled.replicas") || PREFIXES.iter().any(|it| key.starts_with(it))
 }
 
+const MIN_ISR: &str = "min.insync.replicas";
 /// Topics in one request.
 const AT_ONCE: usize = 200;
 
@@ -240,7 +254,9 @@ mod tests {
             own: settings(own),
             inherited: settings(inherited),
         };
-        let (wanted, _) = described.wanted(&settings("retention.ms=7 cleanup.policy=delete"));
+        let (wanted, _) = described.wanted(&settings(
+            "retention.ms=7 cleanup.policy=delete min.insync.replicas=2",
+        ));
         let edits = edits(&settings(present), &wanted, described.is_fenced());
         let words = edits
             .into_iter()
@@ -269,18 +285,22 @@ mod tests {
 
     #[test]
     fn the_settings_of_a_cluster_are_neither_copied_nor_removed() {
-        check(
-            "flush.messages=9 min.insync.replicas=3 confluent.x=1 unknown=1",
-            "",
-            "",
-            "",
-        );
+        check("flush.messages=9 confluent.x=1 unknown=1", "", "", "");
         check(
             "",
             "",
             "min.insync.replicas=3 leader.replication.throttled.replicas=*",
             "",
         );
+    }
+
+    #[test]
+    fn the_min_isr_of_a_copy_only_rises() {
+        let [one, three, four] = [1, 3, 4].map(|it| format!("min.insync.replicas={it}"));
+        check(&three, "", "", &three);
+        check("", &three, &one, &three);
+        check(&one, "", "", "");
+        check(&three, "", &four, "");
     }
 
     #[test]
