@@ -73,9 +73,10 @@ impl Deletion {
     }
 
     /// For people: how much it is, and who would miss it.
-    pub fn summary(&self) -> String {
+    pub fn summary(&self) -> Vec<String> {
         let first = format!("\n{} to delete", count(self.records, "record"));
-        [vec![first], self.unread.lines()].concat().join("\n  ")
+        let unread = self.unread.lines().into_iter().map(|it| format!("  {it}"));
+        [first].into_iter().chain(unread).collect()
     }
 
     /// Deletes. Each partition succeeds or fails on its own.

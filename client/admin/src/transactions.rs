@@ -118,7 +118,7 @@ impl AbortTarget {
         };
         let why = match all.into_iter().find(|it| it.0.start_offset == Some(start)) {
             None => format!("no open transaction starts at offset {start}. See them with: transaction producers {topic}"),
-            Some((_, Some(id))) => format!("this transaction does not hang, and may still commit. Abort it in all its partitions with: transaction terminate {id:?}"),
+            Some((_, Some(id))) => format!("this transaction does not hang, and may still commit. Abort it in all its partitions with: transaction terminate {}", chronik_client::quoted(&id)),
             Some((it, None)) if self.force || it.is_idle_for(MAX_TIMEOUT_MS) => return Ok(it),
             Some(_) => "this transaction is recent, and may have a coordinator that you may not see. If you have Describe on all transactional ids, add --force".to_owned(),
         };

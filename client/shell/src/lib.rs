@@ -47,7 +47,7 @@ pub use error::{ClientError, ClientResult, OrRefused, check};
 pub use login::{Login, LoginArgs, RegistryLogin, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use member::{Member, Standing};
 pub use offsets::{ListedOffsets, LogMark, list_offset, list_offset_as, offsets_at_once};
-pub use output::{plain, plain_json, record_fields, record_json};
+pub use output::{plain, plain_json, quoted, record_fields, record_json};
 pub use reader::{Fetched, Reader};
 pub use retry::Retry;
 pub use share::{Lent, ShareMember};

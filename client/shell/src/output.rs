@@ -34,6 +34,40 @@ pub fn plain_json(line: &str) -> Cow<'_, str> {
     Cow::Owned(line.chars().map(escaped).collect())
 }
 
+/// One word of a command, as a shell takes it, and safe to paste.
+pub fn quoted(word: &str) -> Cow<'_, str> {
+    // zsh expands a word that begins with an equals sign.
+    if !word.is_empty() && !word.starts_with('=') && word.chars().all(is_plain) {
+        return word.into();
+    }
+    // A page shows a run of spaces as one.
+    let has_run = word.contains("  ");
+    if !has_run && !word.contains(is_hidden) {
+        return format!("'{}'", word.replace('\'', r"'\''")).into();
+    }
+    // No quote stays inside, so a shell that lacks this form runs nothing of the word either.
+    let escaped = |it: char| match it {
+        '\n' => r"\n".to_owned(),
+        _ if is_hidden(it) || r"'\!".contains(it) || (has_run && it == ' ') => {
+            let bytes = it.to_string().into_bytes().into_iter();
+            bytes.map(|byte| format!(r"\{byte:03o}")).collect()
+        }
+        _ => it.to_string(),
+    };
+    format!("$'{}'", word.chars().map(escaped).collect::<String>()).into()
+}
+
+fn is_plain(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || "-_.,:=/".contains(letter)
+}
+
+/// A terminal obeys it, or a reader can not tell it: controls, other spaces, and marks without width or of direction.
+fn is_hidden(letter: char) -> bool {
+    letter.is_control()
+        || (letter.is_whitespace() && letter != ' ')
+        || matches!(letter, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
+}
+
 /// A record as JSON. Its key and its value are each cut after `most_bytes`, and so are its headers together. What was cut
 /// has its whole size under `NAME_bytes`; `headers_left_out` counts the headers that had no room.
 #[must_use]

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use chronik_admin::findings::beyond_status;
 use chronik_client::{
     BrokerAddress, Client, ClientError, ClientResult, Connection, IfMissing, Login, ask_status,
-    calls, name_transactions, now_ms, parse_period_ms, plain,
+    calls, name_transactions, now_ms, parse_period_ms,
 };
 use chronik_model::IntoBTree;
 pub use chronik_status::NewestSnapshot;
@@ -75,21 +75,24 @@ pub fn run(args: &DoctorArgs, globals: &GlobalArgs, read_backup: ReadBackup) -> 
         let problems = findings.iter().filter(|it| it.level == Level::Problem);
         let problems = Some(problems.count()).filter(|it| *it > 0);
         let failure = problems.map(|it| ClientError::No(format!("problems found: {it}")));
-        let output = Output::new(&findings, findings.iter().map(text).collect());
+        let output = Output::new(&findings, findings.iter().flat_map(text).collect());
         output.failing(failure).write(globals.output, out)
     })
 }
 
-pub(crate) fn text(finding: &Finding) -> String {
+pub(crate) fn text(finding: &Finding) -> Vec<String> {
     let level = match finding.level {
         Level::Ok => "ok",
         Level::Warning => "WARNING",
         Level::Problem => "PROBLEM",
     };
-    let mut text = format!("{level:<9}{:<13}{}", finding.check, plain(&finding.message));
-    let advice = finding.advice.as_deref().map(plain);
-    text.extend(advice.map(|advice| format!("\n{:>22}{advice}", "-> ")));
-    text
+    let mut lines = vec![format!(
+        "{level:<9}{:<13}{}",
+        finding.check, finding.message
+    )];
+    let advice = finding.advice.iter();
+    lines.extend(advice.map(|advice| format!("{:>22}{advice}", "-> ")));
+    lines
 }
 
 /// The findings about the cluster, and its id if a node answers.

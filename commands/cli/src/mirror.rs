@@ -12,7 +12,7 @@ mod verify;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use chronik_client::{BrokerAddress, ClientError, ClientResult, LoginArgs, now_ms, plain};
+use chronik_client::{BrokerAddress, ClientError, ClientResult, LoginArgs, now_ms};
 use chronik_mirror::check::{Finding, Level, Seen, Survey, Unseen, examine};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
@@ -93,7 +93,7 @@ fn check(args: &CheckArgs, globals: &GlobalArgs) -> CommandResult {
         .filter(|it| it.level == Level::Problem)
         .count();
     let fault = (problems > 0).then(|| CommandError::Faulty(format!("problems found: {problems}")));
-    Ok(Output::new(&findings, findings.iter().map(text).collect()).failing(fault))
+    Ok(Output::new(&findings, findings.iter().flat_map(text).collect()).failing(fault))
 }
 
 /// The source and this cluster, the id of the source, and the number of brokers here.
@@ -135,16 +135,19 @@ fn survey(args: &CheckArgs, globals: &GlobalArgs) -> Result<Survey, CommandError
     })
 }
 
-fn text(finding: &Finding) -> String {
+fn text(finding: &Finding) -> Vec<String> {
     let level = match finding.level {
         Level::Ok => "ok",
         Level::Warning => "WARNING",
         Level::Problem => "PROBLEM",
     };
-    let mut text = format!("{level:<9}{:<14}{}", finding.check, plain(&finding.message));
-    let advice = finding.advice.as_deref().map(plain);
-    text.extend(advice.map(|advice| format!("\n{:>23}{advice}", "-> ")));
-    text
+    let mut lines = vec![format!(
+        "{level:<9}{:<14}{}",
+        finding.check, finding.message
+    )];
+    let advice = finding.advice.iter();
+    lines.extend(advice.map(|advice| format!("{:>23}{advice}", "-> ")));
+    lines
 }
 
 /// A failure of one question ends no check.

@@ -1,9 +1,11 @@
 //! What a command returns. Only [`Output::write`] chooses between text and JSON.
+//!
+//! Any text may come from a client. So each line is escaped here, where it is printed.
 
 use std::io::{self, Write};
 
 use chronik_admin::Outcomes;
-use chronik_client::{ClientError, ClientResult, plain, system};
+use chronik_client::{ClientError, ClientResult, plain, plain_json, system};
 use chronik_model::ErrorCode;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -49,6 +51,12 @@ impl<E: From<io::Error>> Output<E> {
         }
     }
 
+    /// With more lines for people.
+    pub(crate) fn noting(mut self, lines: Vec<String>) -> Self {
+        self.lines.extend(lines);
+        self
+    }
+
     /// With a last line for people, if `condition` holds.
     pub(crate) fn note_if(mut self, condition: bool, note: &str) -> Self {
         self.lines.extend(condition.then(|| note.to_owned()));
@@ -76,8 +84,11 @@ impl<E: From<io::Error>> Output<E> {
     /// The command's own failure, or else that of `out`: a closed pipe must not turn a "no" into a success.
     pub fn write(self, format: OutputFormat, out: &mut dyn Write) -> Result<(), E> {
         let written = match format {
-            OutputFormat::Table => self.lines.iter().try_for_each(|it| writeln!(out, "{it}")),
-            OutputFormat::Json => self.json.map_or(Ok(()), |it| writeln!(out, "{it:#}")),
+            OutputFormat::Table => self.lines.iter().try_for_each(|it| write_line(out, it)),
+            OutputFormat::Json => self.json.map_or(Ok(()), |json| {
+                let text = format!("{json:#}");
+                (text.lines()).try_for_each(|it| writeln!(out, "{}", plain_json(it)))
+            }),
         };
         self.failure.map_or_else(|| Ok(written?), Err)
     }
@@ -150,12 +161,19 @@ pub(crate) fn prefixed(prefix: &str, texts: &[String]) -> Vec<String> {
         .collect()
 }
 
+/// One line without control characters but tabs. Line breaks at its start stay, as empty lines before it.
+pub(crate) fn write_line(out: &mut dyn Write, line: &str) -> io::Result<()> {
+    let (breaks, text) = line.split_at(line.len() - line.trim_start_matches('\n').len());
+    let parts = Vec::from_iter(text.split('\t').map(plain));
+    writeln!(out, "{breaks}{}", parts.join("\t"))
+}
+
 /// One line on standard error. Nobody may be reading it; that changes nothing.
 pub fn tell(line: &dyn std::fmt::Display) {
-    drop(writeln!(system::err(), "{line}"));
+    drop(write_line(&mut system::err(), &line.to_string()));
 }
 
 /// One line on standard error. The command goes on, also if nobody reads it.
 pub(crate) fn warn(text: &str) {
-    drop(writeln!(system::err(), "warning: {}", plain(text)));
+    tell(&format_args!("warning: {text}"));
 }

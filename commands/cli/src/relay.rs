@@ -89,7 +89,8 @@ pub(crate) fn run(args: &RelayArgs, client: &mut Client, globals: &GlobalArgs) -
     if !settings.has_own_start() {
         start_at(client, group, from, ResetTo::Earliest).map_err(|error| match error.code() {
             Some(ErrorCode::NonEmptyGroup) => error.advising(format!(
-                ". Say where it begins in {from}: chronik config set --group {group} share.auto.offset.reset=earliest"
+                ". Say where it begins in {from}: chronik config set --group {} share.auto.offset.reset=earliest",
+                chronik_client::quoted(group)
             )),
             Some(_) | None => error,
         })?;

@@ -3,10 +3,10 @@
 use std::io::{self, BufWriter, Write};
 use std::process::ExitCode;
 
-use chronik_client::{Client, ClientResult};
+use chronik_client::{Client, ClientError, ClientResult};
 
 use crate::args::{ClientCommand, GlobalArgs};
-use crate::output::Output;
+use crate::output::{Output, write_line};
 use crate::terminal::Prompt;
 use crate::{
     acl, apply, cluster, config, consume, dump_log, group, produce, quota, schema, search, token,
@@ -44,7 +44,12 @@ pub fn run_with(
         }
         Err(error) => {
             let flushed = out.flush();
-            let told = writeln!(stderr, "{error}");
+            let text = error.to_string();
+            // The mistakes in a user's files have a line each.
+            let told = match matches!(error, ClientError::Usage(_)) {
+                true => text.lines().try_for_each(|it| write_line(stderr, it)),
+                false => write_line(stderr, &text),
+            };
             drop((flushed, told)); // The status says it all when nobody can be told.
             ExitCode::from(error.exit_status())
         }

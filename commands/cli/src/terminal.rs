@@ -8,7 +8,7 @@ use chronik_client::{ClientError, ClientResult};
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 use crate::args::OutputFormat;
-use crate::output::Output;
+use crate::output::{Output, write_line};
 
 /// Longer than any answer.
 const MAX_ANSWER_BYTES: u64 = 256;
@@ -44,7 +44,8 @@ impl<'a> Prompt<'a> {
     /// # Errors
     /// [`ClientError::No`] for any other answer.
     pub(crate) fn ask(self, lines: &[String], warning: &str) -> ClientResult<()> {
-        write!(self.0, "{}\n{warning} Go on? [y/N] ", lines.join("\n"))?;
+        lines.iter().try_for_each(|it| write_line(self.0, it))?;
+        write!(self.0, "{warning} Go on? [y/N] ")?;
         self.0.flush()?;
         let mut answer = String::new();
         let mut input = io::stdin().lock().take(MAX_ANSWER_BYTES);

@@ -77,7 +77,7 @@ impl RemoteNodes {
             lines.push(format!("Node {node} has not answered"));
         }
         lines.extend((!self.findings.is_empty()).then(String::new));
-        lines.extend(self.findings.iter().map(crate::doctor::text));
+        lines.extend(self.findings.iter().flat_map(crate::doctor::text));
         lines
     }
 }

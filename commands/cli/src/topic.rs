@@ -64,16 +64,16 @@ fn delete(args: &TopicDeleteArgs, client: &mut Client) -> ClientResult<Output> {
         let mut summary = deletion.summary();
         for table in EnabledTable::all_of(client, &args.topics)? {
             let (name, lag) = (table.topic(), table.lag(client)?);
-            summary += &match table.stop_reason(client) {
+            summary.push(match table.stop_reason(client) {
                 Some(why) => format!(
-                    "\nThe table of {name} is stopped, so the topic would stay unless it is empty: {why}"
+                    "The table of {name} is stopped, so the topic would stay unless it is empty: {why}"
                 ),
                 None => format!(
-                    "\nThe table of {name} stays. It would first get the {lag} offsets that it lacks."
+                    "The table of {name} stays. It would first get the {lag} offsets that it lacks."
                 ),
-            };
+            });
         }
-        return Ok(output.note_if(true, &summary));
+        return Ok(output.noting(summary));
     }
     let outcomes = topics::delete(client, &args.topics)?;
     of_outcomes("topic", "deleted", outcomes, excuse)
@@ -115,7 +115,7 @@ fn delete_records(
     let deletion = Deletion::plan(client, &args.topics, args.before)?;
     let table =
         Table::new(&deletion.partitions).fields(&["topic", "partition", "start", "new_start"]);
-    let plan = Output::new(&deletion, table.lines()).note_if(true, &deletion.summary());
+    let plan = Output::new(&deletion, table.lines()).noting(deletion.summary());
     let warning = "Deleted records do not come back.";
     (args.confirmation).run(prompt, plan, warning, || deletion.execute(client))
 }

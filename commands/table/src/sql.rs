@@ -83,7 +83,7 @@ pub(crate) fn run(args: &SqlArgs, client: &mut Client, globals: &GlobalArgs) -> 
         .args(["-bail", "-cmd", &views, "-c", &args.query])
         .stdin(Stdio::null());
     let status = duckdb.status().map_err(cannot_run)?;
-    tell(&covered.join("\n"));
+    covered.iter().for_each(|it| tell(it));
     match status.success() {
         true => Ok(()),
         false => Err(ClientError::cannot(

@@ -77,11 +77,9 @@ pub(crate) fn run(topic: Option<&TopicName>, client: &mut Client) -> ClientResul
             Some(report) => {
                 for table in &report.tables {
                     match table.trouble.as_ref().filter(|_| table.is_unshared) {
-                        Some(it) => notes.push(format!(
-                            "\nWarning: {}.\n{}",
-                            plain(&it.reason),
-                            plain(&it.advice)
-                        )),
+                        Some(it) => {
+                            notes.extend([format!("\nWarning: {}.", it.reason), it.advice.clone()])
+                        }
                         None => {
                             rows.push(TableRow::new(table.clone(), Some(node.id), report.at_ms))
                         }
@@ -147,11 +145,8 @@ pub(crate) fn lines(rows: &[TableRow], in_detail: bool) -> Vec<String> {
                     .enumerate()
                     .map(|(index, it)| format!("[{index}] {it}")),
             );
-            lines.push(format!(
-                "\nLocation: {}\nNext offsets: {}",
-                plain(&row.location),
-                offsets.join(", ")
-            ));
+            lines.push(format!("\nLocation: {}", row.location));
+            lines.push(format!("Next offsets: {}", offsets.join(", ")));
         }
         if row.unstable_offsets > 0 {
             lines.push(format!(
@@ -175,13 +170,9 @@ pub(crate) fn lines(rows: &[TableRow], in_detail: bool) -> Vec<String> {
         }
         lines.extend(row.change_lines());
         if let Some((reason, advice)) = row.reason.as_ref().zip(row.advice.as_ref()) {
-            lines.push(format!(
-                "\nThe table of {} is {}: {}.\n{}",
-                plain(&row.topic),
-                row.state,
-                plain(reason),
-                plain(advice)
-            ));
+            let (topic, state) = (&row.topic, &row.state);
+            lines.push(format!("\nThe table of {topic} is {state}: {reason}."));
+            lines.push(advice.clone());
         }
     }
     lines

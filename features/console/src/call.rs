@@ -1,6 +1,5 @@
 //! What a handler has: its checked input, a client in the caller's name, and the node.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
@@ -10,6 +9,7 @@ use chronik_client::shape::Field;
 use chronik_client::shape::Shape::{Integer, List, Text};
 use chronik_client::{
     Client, ClientError, ClientResult, IfMissing, KeyValue, Topic, parse_setting, parse_topic,
+    quoted,
 };
 use chronik_http::{Need, Problem, Visit};
 use chronik_model::{ErrorCode, TopicName};
@@ -245,39 +245,6 @@ impl Command {
         };
         format!("{comment}chronik {}", words.join(" "))
     }
-}
-
-fn quoted(word: &str) -> Cow<'_, str> {
-    // zsh expands a word that begins with an equals sign.
-    if !word.is_empty() && !word.starts_with('=') && word.chars().all(is_plain) {
-        return word.into();
-    }
-    // A page shows a run of spaces as one.
-    let has_run = word.contains("  ");
-    if !has_run && !word.contains(is_hidden) {
-        return format!("'{}'", word.replace('\'', r"'\''")).into();
-    }
-    // No quote stays inside, so a shell that lacks this form runs nothing of the word either.
-    let escaped = |it: char| match it {
-        '\n' => r"\n".to_owned(),
-        _ if is_hidden(it) || r"'\!".contains(it) || (has_run && it == ' ') => {
-            let bytes = it.to_string().into_bytes().into_iter();
-            bytes.map(|byte| format!(r"\{byte:03o}")).collect()
-        }
-        _ => it.to_string(),
-    };
-    format!("$'{}'", word.chars().map(escaped).collect::<String>()).into()
-}
-
-fn is_plain(letter: char) -> bool {
-    letter.is_ascii_alphanumeric() || "-_.,:=/".contains(letter)
-}
-
-/// A terminal obeys it, or a reader can not tell it: controls, other spaces, and marks without width or of direction.
-fn is_hidden(letter: char) -> bool {
-    letter.is_control()
-        || (letter.is_whitespace() && letter != ' ')
-        || matches!(letter, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
 /// A value, or why its field can not have it.

@@ -5,7 +5,10 @@ mod levels;
 use std::error::Error;
 use std::io::{self, IsTerminal};
 
+use chronik_client::plain;
 use chronik_settings::LogFormat;
+use tracing_subscriber::field::MakeExt;
+use tracing_subscriber::fmt::format::debug_fn;
 use tracing_subscriber::fmt::time::SystemTime;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -26,7 +29,15 @@ pub(crate) fn start(format: LogFormat, level: &str) -> Result<bool, Box<dyn Erro
         .with_timer(SystemTime)
         .with_ansi(colour);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = if text {
-        lines.boxed()
+        // Any field may have a client's text, which must neither end the line nor reach the terminal.
+        let field = debug_fn(|line, field, value| {
+            let value = format!("{value:?}");
+            match field.name() {
+                "message" => write!(line, "{}", plain(&value)),
+                name => write!(line, "{name}={}", plain(&value)),
+            }
+        });
+        lines.fmt_fields(field.delimited(" ")).boxed()
     } else {
         lines
             .json()

@@ -73,7 +73,8 @@ pub(super) fn restore(
         && own.get(DELAY_KEY).is_none_or(|it| it == "-1")
     {
         notes.push(format!(
-            "share group {name} has no delay here, so it gets its waiting records at once. Before you start its members, run: config set --group {name} {DELAY_KEY}=MILLISECONDS"
+            "share group {name} has no delay here, so it gets its waiting records at once. Before you start its members, run: config set --group {} {DELAY_KEY}=MILLISECONDS",
+            chronik_client::quoted(name)
         ));
     }
     Ok(notes)

@@ -27,8 +27,11 @@ impl Effect {
             )
         } else if let Change::DeleteTopic(name) = change {
             let deletion = topics::plan_deletion(client, std::slice::from_ref(name));
-            let lines = |text: &str| text.trim_start().lines().map(str::to_owned).collect();
-            (name, deletion.map(|it| lines(&it.1.summary())))
+            let line = |it: &String| it.trim_start_matches('\n').to_owned();
+            (
+                name,
+                deletion.map(|it| it.1.summary().iter().map(line).collect()),
+            )
         } else {
             return None;
         };

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use chronik_admin::configs::{self, ConfigEntry, ConfigResource};
-use chronik_client::{Client, ClientError, ClientResult};
+use chronik_client::{Client, ClientError, ClientResult, quoted};
 
 const DELAY: &str = "chronik.share.delay.ms";
 const DEFAULT_LOCK_MS: u64 = 30_000;
@@ -51,8 +51,9 @@ impl Settings {
         match changes.is_empty() {
             true => Ok(()),
             false => Err(ClientError::Usage(format!(
-                "group {group} {}. Run: chronik config set --group {group} {}",
+                "group {group} {}. Run: chronik config set --group {} {}",
                 reasons.join(". It "),
+                quoted(group),
                 changes.join(" ")
             ))),
         }
