@@ -34,6 +34,7 @@ use chronik_storage::disk::DiskError;
 use chronik_storage::journal::scheduler::{End, Input, News, Outlook};
 use chronik_storage::journal::{Commit, Commits, JournalStart, Ring};
 
+use crate::allocator::Turnover;
 use crate::hub::Hub;
 pub(crate) use handle::{JournalHandle, Permit};
 
@@ -63,6 +64,7 @@ pub(crate) struct Journal {
     replies: Vec<ShardReply>,
     /// Free space is below the reserve, so the shards refuse produce requests.
     disk_full: bool,
+    turnover: Turnover,
 }
 
 impl Journal {
@@ -87,6 +89,7 @@ impl Journal {
             next_name_check: Mono(0),
             replies: Vec::new(),
             disk_full: false,
+            turnover: Turnover::default(),
         }
     }
 
@@ -247,7 +250,8 @@ impl Journal {
         if !self.handle.is_free_space_due() && !self.disk_full {
             return;
         }
-        self.handle.shared.grown_bytes.store(0, Ordering::Relaxed);
+        let grown_bytes = self.handle.shared.grown_bytes.swap(0, Ordering::Relaxed);
+        self.turnover.add(grown_bytes);
         if let Some(remote) = self.hub.remote.get().filter(|_| !self.disk_full) {
             remote.look_at_free_space();
         }

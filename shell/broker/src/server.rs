@@ -105,7 +105,6 @@ impl fmt::Display for Failure {
 /// Runs a server until it is told to stop.
 pub fn run(flags: &ServerFlags, program: &Program) -> ExitCode {
     let started = Instant::now();
-    crate::allocator::configure();
     let config = match chronik_settings::load(flags) {
         Ok(config) => config,
         Err(failure) => {
