@@ -66,7 +66,7 @@ def test_a_read_waits_for_a_record_and_names_what_it_can_not_show(proxy: Proxy, 
     assert [proxy.error(line + it) for it in ("", "?offset=x", "?offset=0&isolation_level=x")] == [400] * 3
 
 
-def test_read_committed_leaves_aborted_records_out(proxy: Proxy, bootstrap: str, topic: str):
+def test_aborted_records_come_only_on_request(proxy: Proxy, bootstrap: str, topic: str):
     create_topic(bootstrap, topic)
     producer = transactional(bootstrap, topic, timeout_s=PATIENCE_S)
     for value, end in ((b"1", producer.abort_transaction), (b"2", producer.commit_transaction)):
@@ -74,10 +74,11 @@ def test_read_committed_leaves_aborted_records_out(proxy: Proxy, bootstrap: str,
         producer.produce(topic, value)
         producer.flush(PATIENCE_S)
         end(PATIENCE_S)
-    assert values(proxy.consumer(topic, topic, isolation_level="read_committed").take(1)) == [2]
+    assert values(proxy.consumer(topic, topic).take(1)) == [2]
+    assert values(proxy.consumer(f"{topic}-all", topic, isolation_level="read_uncommitted").take(2)) == [1, 2]
     assert values(proxy.read(topic, query="offset=0&isolation_level=read_committed")) == [2]
-    assert values(proxy.read(topic)) == [1, 2]
-    assert values(proxy.read(topic, query="offset=0&isolation_level=read_committed&timeout=0&max_bytes=1")) == [2]
+    assert values(proxy.read(topic, query="offset=0&isolation_level=read_uncommitted")) == [1, 2]
+    assert values(proxy.read(topic, query="offset=0&timeout=0&max_bytes=1")) == [2]
 
 
 def test_a_commit_names_the_last_record_and_a_kafka_client_goes_on_behind_it(proxy: Proxy, bootstrap: str, topic: str):

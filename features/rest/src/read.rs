@@ -84,7 +84,7 @@ pub(crate) fn without_state(
     let offset = asked.number("offset")?.map(|it| Offset(it.cast_signed()));
     let mut offset = offset.ok_or_else(|| bad("name the first record with ?offset=NUMBER"))?;
     let level = asked.parameter("isolation_level");
-    let level = level.map_or(Some(Isolation::ReadUncommitted), |it| isolation(&it));
+    let level = level.map_or(Some(Isolation::ReadCommitted), |it| isolation(&it));
     let reading = Reading {
         format: asked.accepted.first().copied().unwrap_or(Format::Binary),
         isolation: level

@@ -87,7 +87,7 @@ impl Settings {
             },
             commits_itself: (word(commits, "true").parse().ok())
                 .ok_or_else(|| commits.must_be("true or false"))?,
-            isolation: isolation(&word(level, "read_uncommitted"))
+            isolation: isolation(&word(level, "read_committed"))
                 .ok_or_else(|| level.must_be("read_committed or read_uncommitted"))?,
             // Confluent's default is -1.
             min_bytes: (word(min_bytes, "1").parse().ok())
