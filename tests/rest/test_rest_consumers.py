@@ -81,6 +81,18 @@ def test_aborted_records_come_only_on_request(proxy: Proxy, bootstrap: str, topi
     assert values(proxy.read(topic, query="offset=0&timeout=0&max_bytes=1")) == [2]
 
 
+def test_an_image_in_a_foreign_page_moves_no_instance(proxy: Proxy, topic: str):
+    instance = proxy.consumer(topic, name="guessed")
+    fill(proxy, topic, range(3))
+    instance.get("POST /assignments", {"partitions": [place(topic)]})
+    agent = {"User-Agent": "Mozilla/5.0 (Windows NT 10.0)"}
+    browser = agent | {"Accept-Language": "en", "Accept": "image/png,*/*;q=0.8"}
+    assert instance.error("GET /records", None, browser, "X-Requested-With") == 40301
+    assert values(instance.take(3)) == [0, 1, 2]
+    for headers in (agent, {"Accept-Language": "*"}, browser | {"X-Requested-With": "page"}):
+        assert instance.get("GET /records?timeout=0", None, headers) == []
+
+
 def test_a_commit_names_the_last_record_and_a_kafka_client_goes_on_behind_it(proxy: Proxy, bootstrap: str, topic: str):
     fill(proxy, topic, range(10))
     instance = proxy.consumer(topic, topic, name="a b/c", auto_commit_enable="false")

@@ -11,7 +11,9 @@ use crate::admin::{self, Admin};
 use crate::consumer::{self, Operation};
 use crate::format::{Format, JSON, V2, answer};
 use crate::raw::{Fields, is_foreign, unknown};
-use crate::refusal::{BAD_REQUEST, Done, NO_PARTITION, NO_TOPIC, Refusal, WRONG_MEDIA_TYPE};
+use crate::refusal::{
+    BAD_REQUEST, Done, FORBIDDEN, NO_PARTITION, NO_TOPIC, Refusal, WRONG_MEDIA_TYPE,
+};
 use crate::{Call, lists, produce, read};
 
 /// Of a path with its query.
@@ -95,6 +97,9 @@ impl Asked {
         let header = |name| head.header(name).unwrap_or_default().to_ascii_lowercase();
         let (url, node_url) = addresses.urls(head.header("host"));
         let action = action?;
+        if let Action::Whole(Whole::Instance(_, _, Operation::Read)) = action {
+            refuse_unnamed_page(head)?;
+        }
         Ok(Self {
             parameters: action.parameters(head.query)?,
             action,
@@ -224,6 +229,20 @@ impl Addresses {
         let url = |authority| format!("{}://{authority}", self.scheme);
         (url(called), url(if is_own { called } else { &own }))
     }
+}
+
+/// The read of an instance is a GET that moves positions. Over plain HTTP, any page can have a browser send a GET without the
+/// headers by which the port knows a foreign page. Such a page can neither add a header of its own nor remove the browser's.
+fn refuse_unnamed_page(head: &Head<'_>) -> Done<()> {
+    let has = |name| head.header(name).is_some();
+    let agent = head.header("user-agent").unwrap_or_default();
+    // PowerShell calls itself Mozilla too, and names no language.
+    let is_browser = agent.starts_with("Mozilla/") && has("accept-language");
+    if is_browser && !has("origin") && !has("sec-fetch-site") && !has("x-requested-with") {
+        let why = "a page of any site may have sent this read: add the header X-Requested-With";
+        return Err(Refusal::new(FORBIDDEN, why));
+    }
+    Ok(())
 }
 
 /// `None` if no route has this method and path.
