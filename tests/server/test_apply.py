@@ -281,18 +281,30 @@ def test_a_user_is_protected_under_the_name_that_mapping_rules_give_it(request, 
     assert "TEAM-OPS keeps the permissions" in apply("acls: []", 0)
 
 
+def test_who_may_not_list_the_acls_can_not_tell_that_an_export_is_whole(secured: tuple[Site, str]) -> None:
+    site, login = secured
+    (site.folder / "ann").write_text("of-ann")
+    site.apply("{users: {name: ann}, acls: {allow: 'User:ann', topic: '*', operations: all}}", login)
+    ann = write_properties(site.folder / "ann.properties", Login(SHA_512, "ann", "of-ann").java())
+    at, login = site.broker.bootstrap, f"--command-config={ann}"
+    assert "--allow-denied" in command(at, "export", "--only=topics", login, status=1).stderr
+    assert "name: orders" in command(at, "export", "--only=topics", "--allow-denied", login, status=0).stdout
+
+
 def test_topics_that_one_may_not_describe_are_not_taken_for_missing(secured: tuple[Site, str]) -> None:
     site, login = secured
     run = lambda *words: command(site.broker.bootstrap, *words, login, status=0)
     site.apply("topics: {name: pii-names}", login)
     assert run("export").stderr == ""
     run("acl", "create", "--deny=User:admin", "--operation=all", "--topic=pii-", "--pattern=prefixed")
-    some = run("export")
-    assert "may not describe all topics" in some.stderr and some.stdout.startswith("# ")
+    refused = command(site.broker.bootstrap, "export", login, status=1)
+    assert "--allow-denied" in refused.stderr and refused.stdout == ""
+    some = run("export", "--allow-denied")
+    assert some.stdout.startswith("# ")
     assert "name: orders" in some.stdout and "name: pii-names" not in some.stdout
     run("acl", "delete", "--allow=User:admin", "--topic=*", "--yes")
-    none = run("export")
-    assert "may not describe all topics" in none.stderr and "topics:" not in none.stdout
+    none = run("export", "--allow-denied")
+    assert "topics:" not in none.stdout
     assert "say nothing about topics" in site.apply(none.stdout, *EVERYTHING, login, status=2)
     assert "f.yaml:1: topic orders exists, but you may not describe it" in site.apply(
         "topics: {name: orders}", login, status=2

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_admin::acls::Acl;
-use chronik_client::{Client, ClientResult};
+use chronik_client::{Client, ClientError, ClientResult};
 use chronik_model::IntoBTree;
 use clap::Args;
 use serde_json::{Map, Value, json};
@@ -18,9 +18,12 @@ pub struct ExportArgs {
     /// What to export; without it everything. Passwords and internal topics are never exported.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     only: Vec<Kind>,
+    /// Export the topics that this user sees, although there may be others.
+    #[arg(long)]
+    allow_denied: bool,
 }
 
-const SOME_TOPICS: &str = "you may not describe all topics, so the export may lack some. Do not apply it with --delete-unlisted topics";
+const SOME_TOPICS: &str = "topics may be hidden from you, and apply --delete-unlisted would delete them. You need Describe on all topics and on the cluster. To export those that you see, add --allow-denied";
 
 /// The keys and values of one item of a section, in the order of the file.
 type Item = Vec<(String, Value)>;
@@ -28,7 +31,7 @@ type Item = Vec<(String, Value)>;
 /// Runs `export`. `apply` reads its JSON too. What the file lacks is said on standard error.
 ///
 /// # Errors
-/// Those of [`Current::read`].
+/// Those of [`Current::read`]; [`ClientError::Refused`] if topics may be hidden.
 pub(crate) fn export(args: &ExportArgs, client: &mut Client) -> ClientResult<Output> {
     let mut kinds: BTreeSet<_> = Kind::ALL
         .into_iter()
@@ -36,6 +39,9 @@ pub(crate) fn export(args: &ExportArgs, client: &mut Client) -> ClientResult<Out
         .into_btree();
     let current = Current::read(client, &kinds, |_| true)?;
     let is_partial = kinds.contains(&Kind::Topics) && omissions::may_lack_topics(client)?;
+    if is_partial && !args.allow_denied {
+        return Err(ClientError::cannot("export all topics", SOME_TOPICS));
+    }
     // An empty section would say that there are none, and allow `apply` to delete them all.
     if is_partial && current.topics.is_empty() {
         kinds.remove(&Kind::Topics);
@@ -48,7 +54,6 @@ pub(crate) fn export(args: &ExportArgs, client: &mut Client) -> ClientResult<Out
             0,
             "# Its author may not describe all topics, so this file may lack some.".to_owned(),
         );
-        notes.insert(0, SOME_TOPICS.to_owned());
     }
     if args.only.is_empty() {
         notes.extend(omissions::other_settings(client));

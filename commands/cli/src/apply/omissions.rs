@@ -30,7 +30,14 @@ pub(super) fn may_lack_topics(client: &mut Client) -> ClientResult<bool> {
         return Ok(true);
     }
     // An ACL can take away what all others have. A prefix covers itself.
-    let acls = acls::list(client, &Selection::default()).unwrap_or_default();
+    let acls = match acls::list(client, &Selection::default()) {
+        Ok(acls) => acls,
+        Err(error) if error.code() == Some(ErrorCode::SecurityDisabled) => return Ok(false),
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
+            return Ok(true);
+        }
+        Err(error) => return Err(error),
+    };
     let of_topics = acls.iter().filter(|it| it.resource_type == "topic");
     let names = of_topics.filter_map(|it| TopicName::new(&it.name).ok());
     for some in Vec::from_iter(names.into_btree::<BTreeSet<_>>()).chunks(AT_ONCE) {
