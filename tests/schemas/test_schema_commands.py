@@ -317,7 +317,7 @@ def test_a_topic_without_schemas_is_printed_as_it_was_before_there_was_a_registr
     """Keys of type long, and these values, begin as records with a schema do."""
     first = node.create("other-value", '"string"')
     node.write("plain", {"key": (7).to_bytes(8), "value": framed(first, b"\2a"), "timestamp": 1_000})
-    node.run("produce", "plain", "-p", "0", stdin=b"\xff\xfea\0\r\n")
+    node.run("produce", "plain", "-p", "0", "-f", "value", stdin=b"\xff\xfea\0\r\n")
     out, err = node.run("consume", "plain", "-b", "-n", "1")
     key, value = r"\u{0}" * 7 + r"\u{7}", r"\u{0}" * 4 + r"\u{1}\u{2}a"
     assert (out, err) == (f"plain [0] offset 0  1970-01-01T00:00:01.000Z  {key} -> {value}\n", "")

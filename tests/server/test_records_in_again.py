@@ -105,19 +105,18 @@ def test_a_timestamp_is_read_as_other_programs_print_it(broker: Broker, topic: s
     assert [it[1] for it in stored(broker.bootstrap, topic)] == [1_772_368_200_500] * len(times)
 
 
-def test_lines_that_end_with_a_carriage_return_alone_get_a_warning(broker: Broker, topic: str):
-    create_topic(broker.bootstrap, topic)
-    assert "carriage return" in run(broker, "produce", topic, given=b"one\rtwo\r")[1]
-    assert [it[3] for it in stored(broker.bootstrap, topic)] == [b"one\rtwo"]
-
-
-def test_that_json_without_the_option_gets_a_hint(broker: Broker, topic: str):
+def test_input_that_looks_like_something_else_than_values_needs_a_format(broker: Broker, topic: str):
     create_topic(broker.bootstrap, topic)
     assert run(broker, "produce", topic, '{"partition": 1, "offset": 2, "price": 3}')[1] == ""
-    lines = printed(broker, topic)
-    assert run(broker, "produce", topic, given=lines * 2)[1].count("add --format json") == 1
-    assert run(broker, "produce", topic, "-f", "value", given=lines)[1] == ""
-    assert [it[3] for it in stored(broker.bootstrap, topic)[1:]] == [lines.rstrip()] * 3
+    cases = {
+        printed(broker, topic).rstrip(): "add --format json",
+        b"one\rtwo": "carriage return",
+        b"\xef\xbb\xbfd": "byte order mark of UTF-8",
+    }
+    for line, why in cases.items():
+        assert why in run(broker, "produce", topic, given=line + b"\nnext\n", status=2)[1]
+        assert run(broker, "produce", topic, "-f", "value", given=line)[1] == ""
+    assert [it[3] for it in stored(broker.bootstrap, topic)[1:]] == list(cases)
 
 
 def test_a_line_that_is_no_record_is_named_and_ends_the_input(broker: Broker, topic: str):
@@ -143,8 +142,7 @@ def test_a_line_that_is_no_record_is_named_and_ends_the_input(broker: Broker, to
     assert "leave out --key" in run(broker, "produce", topic, "-f", "json", "-k", "k", status=2)[1]
 
 
-def test_a_line_loses_its_carriage_return_and_a_byte_order_mark_is_named(broker: Broker, topic: str):
+def test_a_line_loses_its_carriage_return(broker: Broker, topic: str):
     create_topic(broker.bootstrap, topic)
     assert run(broker, "produce", topic, given=b"a\r\n\r\nb\rc\r\nlast\r")[1] == ""
-    assert "byte order mark of UTF-8" in run(broker, "produce", topic, given=b"\xef\xbb\xbfd\r\n")[1]
-    assert [it[3] for it in stored(broker.bootstrap, topic)] == [b"a", b"", b"b\rc", b"last", b"\xef\xbb\xbfd"]
+    assert [it[3] for it in stored(broker.bootstrap, topic)] == [b"a", b"", b"b\rc", b"last"]

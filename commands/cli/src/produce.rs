@@ -13,7 +13,7 @@ use encoding_rs::Encoding;
 use serde_json::json;
 
 use crate::args::{GlobalArgs, OutputFormat, ProduceArgs};
-use crate::output::{tell, warn};
+use crate::output::tell;
 use crate::schema::Encoder;
 use crate::text;
 use json::Record;
@@ -115,7 +115,7 @@ fn feed(
 ) -> ClientResult<()> {
     for (index, value) in args.values.iter().enumerate() {
         if index == 0 {
-            source.warn_of_mistakes(value.as_bytes());
+            source.check_first(value.as_bytes())?;
         }
         let place = || format!("value '{value}'");
         if let Some(record) = source.record(value.clone().into_bytes(), place)? {
@@ -142,7 +142,7 @@ fn feed(
             break;
         };
         if number == 1 {
-            source.warn_of_mistakes(&line);
+            source.check_first(&line)?;
         }
         let is_tombstone = args.tombstone && args.key.is_some();
         if source.value_encoder.is_some() && line.trim_ascii().is_empty() && !is_tombstone {
@@ -191,23 +191,26 @@ impl RecordSource {
         self.input.is_json() || self.value_encoder.is_some()
     }
 
-    /// Either may be meant, so the line is written all the same.
-    fn warn_of_mistakes(&self, first_line: &[u8]) {
-        if self.input.overlooks(first_line) {
-            warn(
-                "the input is what consume -o json prints, and each whole line becomes a value. To write the records that it describes, add --format json. If you want the lines, add --format value",
-            );
-        } else if let Some((encoding, _)) = Encoding::for_bom(first_line) {
-            warn(&format!(
-                "the input begins with the byte order mark of {}, which is written with the first record. If it is text, save it as UTF-8 without the mark",
-                encoding.name()
-            ));
-        } else if !self.reads_text() && str::from_utf8(first_line).is_ok_and(|it| it.contains('\r'))
-        {
-            warn(
-                "the first record contains a carriage return, where Kafka's console producer would begin another. If that is a line end, save the input with line feeds",
-            );
+    /// Refuses input that is probably not meant as values, unless `--format` says what it is.
+    fn check_first(&self, line: &[u8]) -> ClientResult<()> {
+        if self.input.has_format() {
+            return Ok(());
         }
+        let why = if json::is_printed(line) {
+            "the input is what consume -o json prints. To write the records that it describes, add --format json".to_owned()
+        } else if let Some((encoding, _)) = Encoding::for_bom(line) {
+            format!(
+                "the input begins with the byte order mark of {}. If it is text, save it as UTF-8 without the mark",
+                encoding.name()
+            )
+        } else if !self.reads_text() && str::from_utf8(line).is_ok_and(|it| it.contains('\r')) {
+            "the first record contains a carriage return. If that is a line end, save the input with line feeds".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(ClientError::Usage(format!(
+            "{why}. To write the lines as they are, add --format value. Nothing was written"
+        )))
     }
 
     /// `place` names the line for the person who has to mend it.

@@ -108,19 +108,8 @@ impl InputArgs {
         self.keep_partitions || self.new_timestamps
     }
 
-    /// Whether `consume` has printed this line, and nobody has said that it is meant as a value.
-    pub(super) fn overlooks(self, line: &[u8]) -> bool {
-        #[derive(Deserialize)]
-        struct Printed {
-            #[serde(rename = "partition")]
-            _partition: i32,
-            #[serde(rename = "offset")]
-            _offset: i64,
-        }
-        let is_printed = |it: &str| {
-            serde_json::from_str::<Printed>(it).is_ok() && serde_json::from_str::<Line>(it).is_ok()
-        };
-        self.format.is_none() && text::checked(line).is_ok_and(is_printed)
+    pub(super) const fn has_format(self) -> bool {
+        self.format.is_some()
     }
 
     /// `None` for a line that `consume` or `search` print beside records.
@@ -157,6 +146,20 @@ impl InputArgs {
             partition,
         }))
     }
+}
+
+/// Whether `consume` has printed this line.
+pub(super) fn is_printed(line: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Printed {
+        #[serde(rename = "partition")]
+        _partition: i32,
+        #[serde(rename = "offset")]
+        _offset: i64,
+    }
+    text::checked(line).is_ok_and(|it| {
+        serde_json::from_str::<Printed>(it).is_ok() && serde_json::from_str::<Line>(it).is_ok()
+    })
 }
 
 impl Record {
