@@ -191,3 +191,16 @@ def test_the_topic_of_dead_letters_needs_a_right_and_is_described_to_nobody_else
     tells = lambda login: "does not exist" in tenants.run(login, "group", "describe", "ann.d", "-o", "json").stdout
     assert [tells(ADMIN), tells(ANN)] == [True, False]
     assert "needs Write or AlterConfigs" in refusal
+
+
+@pytest.mark.parametrize("subject", ["pay.f-value", "pay.Salary"])
+def test_validation_names_nothing_from_the_schema_of_another(tenants: Tenants, subject: str):
+    field = {"name": f"salary{len(subject)}", "type": "string"}
+    schema = {"type": "record", "name": "pay.Salary", "fields": [field]}
+    number = tenants.registry.register(subject, {"schema": json.dumps(schema)}, **header(PAY))
+    strategy = "confluent.value.subject.name.strategy=io.confluent.kafka.serializers.subject.RecordNameStrategy"
+    settings = ("confluent.value.schema.validation=true", "chronik.schema.validation=payload", strategy)
+    tenants.run(ANN, "topic", "create", f"ann.v{number}", *(f"--config={it}" for it in settings))
+    record = json.dumps({"value_hex": f"00{number:08x}08"})
+    said = tenants.run(ANN, "produce", f"ann.v{number}", "--format", "json", record, status=1).stderr
+    assert f"schema {number}" in said and "salary" not in said.lower()

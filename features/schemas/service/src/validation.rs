@@ -205,6 +205,7 @@ impl Validation {
             now < *ends
         };
         let mut recall = |it: &Wanted| lock(&self.state).memory.recall(self.now(), round, it);
+        let has_acls = self.node.view().is_none_or(|it| it.authorizer.is_some());
         let all = job.question.batches.iter().zip(&mut job.verdicts);
         for (number, (unchecked, verdict)) in all.enumerate().skip(at.batch) {
             if verdict.is_some() {
@@ -214,6 +215,7 @@ impl Validation {
                 topic: unchecked.topic.as_str(),
                 rules: unchecked.rules,
                 max_message_bytes: unchecked.max_message_bytes,
+                has_acls,
                 bytes: &unchecked.bytes,
             };
             let turn = (&mut at.progress, &mut goes_on as _);

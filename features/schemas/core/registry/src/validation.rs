@@ -32,6 +32,8 @@ pub struct Batch<'a> {
     pub rules: SchemaValidation,
     /// Its `max.message.bytes`.
     pub max_message_bytes: usize,
+    /// With ACLs, its producer may not be allowed to read every schema that it names.
+    pub has_acls: bool,
     /// The batch.
     pub bytes: &'a [u8],
 }

@@ -25,6 +25,8 @@ pub(super) struct Side {
     topic: String,
     strategy: SubjectStrategy,
     decodes: bool,
+    /// A schema may be of another's subject, so no reason repeats a name from it.
+    hides_names: bool,
     ids: BTreeMap<SchemaId, Id>,
     told: Told,
 }
@@ -73,6 +75,7 @@ impl Side {
             topic: batch.topic.to_owned(),
             strategy,
             decodes: batch.rules.level != ValidationLevel::Id,
+            hides_names: batch.has_acls && strategy != SubjectStrategy::TopicName,
             ids: BTreeMap::new(),
             told: Told::default(),
         }
@@ -146,6 +149,15 @@ impl Side {
             }
             Fault::Unknown(id) => {
                 format!("the {name} names schema {id}, which the registry does not have")
+            }
+            Fault::Unusable(id, _) | Fault::OtherSubject(id, _) if self.hides_names => format!(
+                "the {name} names schema {id}, which is no usable version of the subject that the topic's subject name strategy gives"
+            ),
+            // Under the other strategies, a schema that has come so far is of the topic's own subjects.
+            Fault::Misfit(id, _)
+                if self.hides_names && self.strategy == SubjectStrategy::RecordName =>
+            {
+                format!("the {name} does not fit schema {id}")
             }
             Fault::Unusable(id, why) => {
                 format!(

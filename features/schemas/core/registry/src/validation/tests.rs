@@ -75,6 +75,7 @@ impl Stand {
             topic: "t",
             rules: self.rules,
             max_message_bytes: 1 << 20,
+            has_acls: false,
             bytes,
         };
         let recall = &mut |it: &Wanted| self.memory.recall(self.now, round, it);
