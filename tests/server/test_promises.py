@@ -183,6 +183,9 @@ def test_the_log_names_a_key_without_effect_that_any_client_sets(start_broker):
         ("log.message.timestamp.difference.max.ms", "1000", "log.message.timestamp.before.max.ms"),
         ("listener.name.plaintext.max.connections", "50", "max.connections for all"),
         ("ssl.trustmanager.algorithm", "Spiffe", "ssl.truststore"),
+        ("sasl.enabled.mechanisms", "PLAIN", "PLAINTEXT:SASL_SSL"),
+        ("ssl.keystore.location", "node.pem", "PLAINTEXT:SSL"),
+        ("ssl.client.auth", "required", "no port asks for a certificate"),
         ("allow.everyone.if.no.acl.found", "false", "authorizer.class.name"),
     ],
 )

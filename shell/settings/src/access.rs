@@ -1,4 +1,4 @@
-//! Checks of the authorizer's settings.
+//! Checks of the settings that decide who gets in, and who may do what.
 
 use chronik_model::Principal;
 use chronik_model::config::Layers;
@@ -7,9 +7,10 @@ use chronik_security::sasl::Mechanism;
 
 use super::failure::ConfigFailure;
 use super::settings::Settings;
-use super::{Listener, Place, ServerConfig};
+use super::{Listener, Place, ServerConfig, environment, listeners};
 
 const CLASS: &str = "authorizer.class.name";
+const CLIENT_AUTH: &str = "ssl.client.auth";
 const QUOTA_CLASS: &str = "client.quota.callback.class";
 const SUPER_USERS: &str = "super.users";
 const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
@@ -47,6 +48,47 @@ pub(super) fn check_keys(settings: &Settings, failure: &mut ConfigFailure) {
             "{item:?} is no principal: write them as User:alice;User:bob"
         )));
     }
+}
+
+/// Refuses a login, encryption or a check of certificates that no port has.
+pub(super) fn check_ports(settings: &Settings, config: &ServerConfig) -> Result<(), ConfigFailure> {
+    let Some(Listener { name, .. }) = config.listeners.first() else {
+        return Ok(());
+    };
+    // The only voter may run without this port.
+    let of_quorum = listeners::protocols(settings).remove(&listeners::controller_name(settings));
+    let of_quorum = of_quorum.unwrap_or_default();
+    let set = |key: &str| settings.get(key).filter(|it| !it.value.is_empty());
+    let mut failure = ConfigFailure::default();
+    if let Some(mechanisms) = set("sasl.enabled.mechanisms")
+        && config.logins.listeners.is_empty()
+        && !of_quorum.starts_with("SASL_")
+    {
+        failure.add(mechanisms.problem(&format!(
+            "no listener has SASL, so no client is asked for a password: write {name}:SASL_SSL in listener.security.protocol.map, or remove this"
+        )));
+    }
+    if let Some(keystore) = set("ssl.keystore.location").or_else(|| set("ssl.keystore.key"))
+        && config.tls.is_empty()
+        && !of_quorum.ends_with("SSL")
+    {
+        failure.add(keystore.problem(&format!(
+            "no port has TLS: write {name}:SSL in listener.security.protocol.map, or remove this"
+        )));
+    }
+    let layers = Layers::of_static(&config.static_broker);
+    let mut asked = config.tls.iter().map(|it| it.value(&layers, CLIENT_AUTH));
+    if let Some(required) = set(CLIENT_AUTH).filter(|it| it.value == "required")
+        && !environment::is_implied(required)
+        && !asked.any(|it| it.as_deref() == Some("required"))
+        && of_quorum != "SSL"
+    {
+        failure.add(required.problem(&format!(
+            "no port asks for a certificate. This key counts for listeners with SSL. For one with SASL_SSL, set listener.name.{}.{CLIENT_AUTH}",
+            name.to_ascii_lowercase()
+        )));
+    }
+    failure.unless_any(())
 }
 
 /// Warns of settings that protect less than they seem to.
@@ -92,7 +134,7 @@ impl ServerConfig {
         let mut ports = self.tls.iter();
         let port = ports.find(|it| it.places.contains(&Place::Listener(listener)));
         let layers = Layers::of_static(&self.static_broker);
-        let client_auth = port.and_then(|it| it.value(&layers, "ssl.client.auth"));
+        let client_auth = port.and_then(|it| it.value(&layers, CLIENT_AUTH));
         client_auth.as_deref() == Some("required") || !self.mechanisms(listener).is_empty()
     }
 }

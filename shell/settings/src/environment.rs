@@ -135,6 +135,14 @@ pub(super) fn implied_listeners(settings: &Settings, host: &str) -> Option<Setti
     Some(Setting::new("listeners", &listeners?.join(","), origin))
 }
 
+/// Whether the value is a default of an image, which follows from a variable for another key.
+pub(super) fn is_implied(setting: &Setting) -> bool {
+    let Origin::Environment(name) = &setting.origin else {
+        return false;
+    };
+    known_key(name).is_some_and(|key| key != setting.name)
+}
+
 /// Kafka's images name stores and files with passwords within one folder. Returns the usual variable for that.
 fn secret_of_image(name: &str, file: &str) -> Option<(String, String)> {
     let usual = match name

@@ -280,6 +280,7 @@ impl Given<'_> {
             warnings: Vec::new(),
             first_start_refusal: None,
         };
+        access::check_ports(settings, &config)?;
         Ok(ServerConfig {
             warnings: self.warnings_of(&config),
             ..config
