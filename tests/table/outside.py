@@ -46,6 +46,8 @@ class OutsideCatalog(ThreadingHTTPServer):
         self.location: str | None = None
         # What it adds to a table for those who ask for credentials.
         self.access: dict[str, Any] = {}
+        # A gateway answers the requests for the table with a 404 page of its own.
+        self.is_cut_off = False
         # Of the last request.
         self.headers = Message()
 
@@ -75,6 +77,8 @@ class Handler(QuietHandler):
 
     def answer(self) -> None:
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if self.server.is_cut_off and "/tables/t" in self.path:
+            return self.reply(404, b"<html>No route</html>")
         with self.server.lock:
             self.server.headers = self.headers
             if self.path == "/api/v1/oauth/tokens":

@@ -24,6 +24,18 @@ def test_the_404_of_a_gateway_is_no_missing_file(store: FakeS3, new_lake: NewLak
     lake.assert_exact("t")
 
 
+def test_the_404_of_a_gateway_is_no_missing_table(store: FakeS3, outside, new_lake: NewLake) -> None:
+    lake = new_lake(ON_S3 | outside.settings())
+    lake.create("t")
+    lake.commit("t", numbered(0, 10))
+    lake.broker.stop()
+    outside.is_cut_off = True
+    lake.broker.start()
+    lake.wait_trouble("t", "waiting", "status 404")
+    outside.is_cut_off = False
+    assert lake.settle("t")["rows"] == 10
+
+
 def test_names_of_other_programs_are_skipped(store: FakeS3, new_lake: NewLake) -> None:
     store.objects |= {f"lake/kafka/t/metadata/{name}": b"x" for name in FOREIGN}
     lake = new_lake(ON_S3)
