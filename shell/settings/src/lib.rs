@@ -22,6 +22,7 @@ mod logins;
 mod network;
 mod only_peer;
 mod only_voter;
+mod open_ports;
 mod properties;
 mod provided;
 mod providers;
@@ -281,6 +282,7 @@ impl Given<'_> {
             first_start_refusal: None,
         };
         access::check_ports(settings, &config)?;
+        open_ports::check(settings, &config, network.has_cluster_file)?;
         Ok(ServerConfig {
             warnings: self.warnings_of(&config),
             ..config
