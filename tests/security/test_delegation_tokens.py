@@ -12,8 +12,9 @@ from security.encrypted import logged
 from security.logins import ADMIN, FAILED, PATIENCE_S, SHA_256, SHA_512, Login, Session, bootstrap, sasl_listener
 from security.tenants import ANN as TENANT
 from security.tenants import Tenants
-from support import kafka_tools
+from support import kafka_tools, wire
 from support.codes import final_code
+from support.deadline import wait_until
 from support.exchange import Request
 from support.harness import ChronikBroker, write_properties
 from support.serving import scratch, serve
@@ -144,3 +145,30 @@ def test_a_deleted_user_takes_its_tokens_along(request: pytest.FixtureRequest):
     assert codes() == [0, 0]
     tenants.run(ADMIN, "user", "delete", TENANT.user)
     assert codes() == [FAILED, 0]
+
+
+def is_served(connection: wire.Connection) -> bool:
+    connection.send(wire.API_VERSIONS, 0, 1)
+    try:
+        connection.receive()
+    except ConnectionError:
+        return False
+    return True
+
+
+def test_sessions_end_with_their_user_or_token(request: pytest.FixtureRequest):
+    server = Tenants(request).node
+    admin, dan = Session(server), Login(SHA_256, "dan", "password-of-dan")
+    admin.add_user(dan)
+    token = create(admin)
+    with dan.connect(server.port) as of_user, login_of(token).connect(server.port) as of_token:
+        admin.add_user(replace(dan, secret="another password"))
+        assert is_served(of_user) and is_served(of_token)
+
+        admin.ask("ExpireDelegationToken", hmac=token["hmac"], expiryTimePeriodMs=-1)
+        wait_until("the end of the token's session", PATIENCE_S, lambda: not is_served(of_token))
+        assert is_served(of_user)
+
+        admin.ask("AlterUserScramCredentials", deletions=[{"name": dan.user, "mechanism": 1}])
+        admin.add_user(dan)
+        wait_until("the end of the user's session", PATIENCE_S, lambda: not is_served(of_user))

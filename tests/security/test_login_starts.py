@@ -86,7 +86,7 @@ def test_the_first_user_is_made_once(new_broker):
 
     # With the last user gone, the flag brings nobody back.
     admin = Session(broker)
-    for name, mechanism in (("other", 1), ("admin", 1), ("admin", 2)):
+    for name, mechanism in (("other", 1), ("admin", 2), ("admin", 1)):
         admin.ask("AlterUserScramCredentials", deletions=[{"name": name, "mechanism": mechanism}])
     broker.stop()
     status, said = refusal(broker)

@@ -408,6 +408,7 @@ impl Frontend {
         self.env.config.sessions.keep_at_most(session_slots(&view));
         self.throttles.apply_view(&view, &mut self.connections);
         self.producer_ids.apply_view(&self.env.view, &view);
+        logins::review_sessions(now, &self.env.view, &view, &mut self.connections);
         // Some calls above compare with the old view. Those below may serve requests, which need the new one.
         self.env.view = view;
         self.familiar = None;

@@ -64,7 +64,9 @@ pub enum LoginFailure {
     #[error("authentication was not finished within 30 s")]
     Late,
     /// A request came after the end of the session.
-    #[error("the session has expired, and the client has not re-authenticated")]
+    #[error(
+        "the session has expired, and the client has not re-authenticated; or its user or token was deleted"
+    )]
     Expired,
     /// A second login is of another kind than the first.
     #[error("the principal and the mechanism of a connection can not change")]

@@ -192,6 +192,21 @@ impl Logins {
     }
 }
 
+/// Ends the sessions whose user or token the new view lacks.
+pub(super) fn review_sessions(
+    now: Now,
+    old: &ClusterView,
+    new: &ClusterView,
+    connections: &mut Connections,
+) {
+    let accounts = new.image.logins();
+    if old.image.logins() != accounts {
+        for gate in connections.iter_mut().filter_map(|it| it.gate.as_mut()) {
+            gate.door.review(now, accounts);
+        }
+    }
+}
+
 fn tell(connection: &Connection, report: Option<LoginReport>, out: &mut Vec<FrontendOutput>) {
     if let Some(report) = report {
         let notice = Notice::Login(Arc::clone(&connection.client), Box::new(report));

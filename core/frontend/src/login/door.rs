@@ -80,6 +80,8 @@ struct Proving {
 struct Session {
     admitted: Admitted,
     mechanism: Mechanism,
+    /// The id of its delegation token.
+    token: Option<String>,
     until: Option<Mono>,
     /// When a login may begin again.
     repeat_from: Mono,
@@ -165,6 +167,30 @@ impl Door {
                 self.refuse(None, LoginFailure::Unexpected(name))
             }
         }
+    }
+
+    /// Ends the session with its credential of SCRAM or its delegation token. A new password leaves it open.
+    pub fn review(&mut self, now: Now, accounts: &dyn Accounts) {
+        let Some(session) = &mut self.session else {
+            return;
+        };
+        let Mechanism::Scram(hash) = session.mechanism else {
+            return;
+        };
+        let left_ms = match &session.token {
+            Some(id) => {
+                (accounts.token(hash, id)).map_or(0, |it| it.expiry_ms.saturating_sub(now.wall_ms))
+            }
+            None if accounts
+                .user(hash, &session.admitted.principal.name)
+                .is_some() =>
+            {
+                return;
+            }
+            None => 0,
+        };
+        let end = now.mono.plus_ms(left_ms.max(0));
+        session.until = Some(session.until.map_or(end, |until| until.min(end)));
     }
 
     /// Lets nothing through any more. Returns the report of the failure, unless there was one before.
@@ -263,10 +289,18 @@ impl Door {
             None => (Verdict::Admit(reply, admitted.clone()), 0),
             Some(_) => (Verdict::Reply(reply), lifetime_ms.unwrap_or(0) / 2),
         };
+        let token = if let State::Proving(proving) = &self.state
+            && admitted.is_token
+        {
+            proving.login.claimed().map(str::to_owned)
+        } else {
+            None
+        };
         self.state = State::Open;
         self.session = Some(Session {
             admitted,
             mechanism,
+            token,
             until: lifetime_ms.map(|ms| now.mono.plus_ms(ms)),
             repeat_from: now.mono.plus_ms(gap_ms.min(REPEAT_GAP_MS)),
         });
