@@ -6,13 +6,14 @@ from pathlib import Path
 import pytest
 
 from backup.backups import backup, orders, produce, refusal
+from mirror.mirrors import Mirror
 from security.acls import AUTHORIZER, EVERY_ACL, PREFIXED, Acl, grant
 from security.quotas import alter, described
 from support.admin import create_topic
 from support.exchange import Peer
 from support.harness import SMALL_JOURNAL
 
-pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools, pytest.mark.gate]
+pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
 GUARDED = SMALL_JOURNAL | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"}
 
@@ -21,6 +22,7 @@ def acls(admin: Peer) -> list:
     return admin.ask("DescribeAcls", **EVERY_ACL)["resources"]
 
 
+@pytest.mark.gate
 def test_acls_and_quotas_come_back_where_they_touch_nothing_else(new_broker, tmp_path: Path):
     source, empty, used = (new_broker(properties=dict(one)) for one in (GUARDED, GUARDED, SMALL_JOURNAL))
     for broker in (source, empty, used):
@@ -62,3 +64,22 @@ def test_acls_and_quotas_come_back_where_they_touch_nothing_else(new_broker, tmp
         )
         assert "this cluster has 9" in notes and "no authorizer" in notes
         assert described(admin) == old_quotas | {"ip=::1": {"connection_creation_rate": 9}}
+
+
+def test_a_topic_is_copied_without_its_acls_only_on_request(new_broker, tmp_path: Path):
+    source, unguarded, used = (new_broker(properties=dict(one)) for one in (GUARDED, SMALL_JOURNAL, GUARDED))
+    for broker in (source, unguarded, used):
+        broker.start()
+    create_topic(source.bootstrap, "orders")
+    create_topic(used.bootstrap, "other")
+    with closing(Peer(source)) as admin:
+        grant(admin, Acl("ANONYMOUS", "All", "Topic", "ord", PREFIXED))
+    backup("create", tmp_path, brokers=source.bootstrap)
+
+    assert "no authorizer" in refusal(2, "restore", tmp_path, brokers=unguarded.bootstrap)
+    assert "--rules all" in refusal(2, "restore", tmp_path, brokers=used.bootstrap)
+    assert backup("restore", tmp_path, "--rules", "all", brokers=used.bootstrap)["topics"] == 1
+
+    mirror = Mirror("orders", source, unguarded)
+    assert "no authorizer" in mirror.create(status=2)
+    mirror.create("--rules", "none")

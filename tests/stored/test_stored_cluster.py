@@ -53,7 +53,8 @@ def test_a_cluster_of_an_earlier_version_has_all_that_it_stored_and_goes_on(vers
 def test_a_backup_of_an_earlier_version_is_restored(start_broker, version: Path, root: Path):
     expected = json.loads((version / "cluster.json").read_text())
     broker = start_broker(stock.LATER)
-    run("backup", "restore", root / "backup", "--replicas", "1", "--skip", "0", brokers=broker.bootstrap)
+    options = ("--replicas", "1", "--skip", "0", "--rules", "none")
+    run("backup", "restore", root / "backup", *options, brokers=broker.bootstrap)
     restored = stock.state(broker.bootstrap)
     assert ledger(broker.bootstrap) == expected["ledger as ann"]
     assert restored["topics"].keys() == expected["state"]["topics"].keys()

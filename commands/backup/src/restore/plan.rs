@@ -79,6 +79,7 @@ impl<'a> Plan<'a> {
             }
         }
         plan.add_groups(cluster)?;
+        super::rules::check(&plan, cluster)?;
         Ok(plan)
     }
 

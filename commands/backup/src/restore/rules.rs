@@ -6,16 +6,61 @@ use chronik_cli::CommandError;
 use chronik_cli::report::count;
 use chronik_cli::transfer::cluster::Cluster;
 use chronik_cli::transfer::state::Quota;
+use chronik_mirror::coordinator::applies_to;
 use chronik_model::IntoBTree;
 
-use super::plan::Plan;
+use super::plan::{Plan, Planned};
 use crate::args::Rules;
 
 /// ACLs of one request, far below what an entry of the metadata log takes.
 const ACLS_AT_ONCE: usize = 1_000;
 
-/// Adds the rules of the snapshot to those of the cluster. Unasked, that happens only where they can touch no other topic.
-/// Returns notes.
+/// Refuses a restore that would open a topic without the ACLs that it had, unless `--rules none` asks for that.
+pub(super) fn check(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<(), CommandError> {
+    let of_topic = |topic: &Planned<'_>| {
+        let all = plan.snapshot.acls.iter();
+        Vec::from_iter(all.filter(|it| applies_to(it, &topic.source.name)))
+    };
+    let mut topics = plan.topics.iter();
+    let protected = topics.find(|it| !of_topic(it).is_empty());
+    let Some(protected) = protected.filter(|_| plan.options.rules != Some(Rules::None)) else {
+        return Ok(());
+    };
+    if !cluster.has_authorizer()? {
+        return Err(CommandError::Usage(format!(
+            "ACLs protected topic {}, and this cluster has no authorizer, so everybody could use it. Set authorizer.class.name, or accept that with --rules none",
+            protected.source.name
+        )));
+    }
+    // Another name has the ACLs of that name.
+    if plan.options.rename.is_some() || are_wanted(plan, cluster)? {
+        return Ok(());
+    }
+    let present = cluster.acls()?.unwrap_or_default();
+    let lacks = |it: &&Planned<'_>| {
+        of_topic(it)
+            .into_iter()
+            .any(|acl| present.binary_search(acl).is_err())
+    };
+    plan.topics.iter().find(lacks).map_or(Ok(()), |topic| {
+        Err(CommandError::Usage(format!(
+            "topic {} had ACLs that this cluster lacks. Add all of the snapshot with --rules all, which may concern other topics, or do without them with --rules none",
+            topic.name
+        )))
+    })
+}
+
+/// Unasked, rules come back only where they can touch no other topic.
+fn are_wanted(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<bool, CommandError> {
+    let options = plan.options;
+    let is_whole = options.topics.is_everything() && options.rename.is_none();
+    match options.rules {
+        Some(rules) => Ok(rules == Rules::All),
+        None => Ok(is_whole && plan.is_alone(cluster)?),
+    }
+}
+
+/// Adds the rules of the snapshot to those of the cluster. Returns notes.
 pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<String>, CommandError> {
     let (snapshot, options) = (plan.snapshot, plan.options);
     if options.rules == Some(Rules::None) {
@@ -26,8 +71,7 @@ pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<Stri
         return Ok(notes);
     }
     let acls = count(snapshot.acls.len(), "ACL");
-    let is_whole = options.topics.is_everything() && options.rename.is_none();
-    if options.rules.is_none() && !(is_whole && plan.is_alone(cluster)?) {
+    if !are_wanted(plan, cluster)? {
         notes.push(format!(
             "{acls} and {} are not restored, because they may concern other topics. `--rules all` restores them",
             count(snapshot.quotas.iter().map(|it| it.values.len()).sum(), "quota")

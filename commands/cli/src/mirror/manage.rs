@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{BrokerAddress, Login, Target, now_ms, parse_rate, parse_time_ms};
 use chronik_mirror::aside;
-use chronik_mirror::coordinator::Rules;
+use chronik_mirror::coordinator::{Rules, applies_to};
 use chronik_mirror::decision::Remedy;
 use chronik_mirror::document::{Document, Names, Source, matches};
 use chronik_model::{IntoBTree, TopicName};
@@ -95,7 +95,7 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> CommandResult {
     let bootstrap: Vec<_> = args.from.iter().map(ToString::to_string).collect();
     let config = args.from_config.as_deref();
     let config = config.map(|it| config_name(it, &bootstrap)).transpose()?;
-    let (mut there, _, cluster_id, _) =
+    let (mut there, mut here, cluster_id, _) =
         super::both(&args.from, args.from_config.as_deref(), globals)?;
     if cluster_id.is_empty() {
         return Err(Usage(
@@ -138,6 +138,11 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> CommandResult {
         created_ms: now_ms(),
         ..Document::default()
     };
+    let chosen = names.filter(|it| document.topics.has_topic(it) && !it.ends_with(aside::SUFFIX));
+    let chosen: BTreeSet<_> = chosen.into_btree();
+    if document.rules != Rules::None {
+        check_acls((&mut here, &mut there), &chosen)?;
+    }
     let put = DocumentChange::Put(document.encode().into());
     if !admin.commit(name, 0, put, &format!("create mirror {name}"))? {
         // An attempt whose answer was lost may have made it.
@@ -148,9 +153,28 @@ pub(super) fn create(args: &CreateArgs, globals: &GlobalArgs) -> CommandResult {
             )));
         }
     }
-    let chosen = names.filter(|it| document.topics.has_topic(it) && !it.ends_with(aside::SUFFIX));
-    let chosen = chosen.into_btree();
     first_look((&mut admin, &mut there), args, &document, &chosen)
+}
+
+/// Refuses topics that ACLs protect at the source, and that everybody could use here.
+fn check_acls(
+    (here, there): (&mut Cluster, &mut Cluster),
+    chosen: &BTreeSet<&str>,
+) -> Result<(), CommandError> {
+    if here.has_authorizer()? {
+        return Ok(());
+    }
+    let acls = there.acls().map_err(super::source_failure)?;
+    // A source that hides its ACLs has some.
+    let has_acls = |topic: &str| match &acls {
+        Ok(all) => all.iter().any(|it| applies_to(it, topic)),
+        Err(_) => true,
+    };
+    chosen.iter().find(|it| has_acls(it)).map_or(Ok(()), |topic| {
+        Err(Usage(format!(
+            "ACLs protect topic {topic} at the source, and this cluster has no authorizer, so everybody could use the copy. Set authorizer.class.name, or accept that with --rules none"
+        )))
+    })
 }
 
 /// The status of a new mirror, once it copies the `chosen` topics and holds their groups.

@@ -26,6 +26,15 @@ impl Cluster {
         none_if_unsupported(read)
     }
 
+    /// Whether ACLs count in this cluster.
+    pub fn has_authorizer(&mut self) -> ClientResult<bool> {
+        let call = calls::describe_acls();
+        self.with_retries(None, |it| {
+            let answer = it.client.call(Target::Any, &call)?;
+            Ok(!answer.is_err_and(|error| error.is(ErrorCode::SecurityDisabled)))
+        })
+    }
+
     /// All quotas, in the order of their entities.
     pub fn quotas(&mut self) -> ClientResult<Seen<Quota>> {
         let call = calls::describe_quotas();

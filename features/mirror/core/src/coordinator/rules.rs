@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use self::acls::{applies_to, create_acls, delete_acls, fence_acl, read_acls};
+pub use self::acls::applies_to;
+pub(super) use self::acls::{create_acls, delete_acls, fence_acl, read_acls};
 use super::{Attempt, MirrorCoordinator};
 
 /// Which ACLs and quotas a mirror copies.

@@ -24,7 +24,9 @@ pub(in crate::coordinator) fn fence_acl(topic: &str) -> Acl {
     }
 }
 
-pub(in crate::coordinator) fn applies_to(acl: &Acl, topic: &str) -> bool {
+/// Whether the entry is about this topic.
+#[must_use]
+pub fn applies_to(acl: &Acl, topic: &str) -> bool {
     acl.resource_type == TOPIC
         && match acl.pattern {
             LITERAL => acl.name == topic || acl.name == "*",
