@@ -402,6 +402,23 @@ def test_a_check_finds_the_permissions_that_share_groups_lack(start_broker, topi
     assert not [it for it in found if it["check"] == "rights"]
 
 
+def test_no_promotion_leaves_the_delay_of_a_group_behind(start_broker, topic: str) -> None:
+    source = start_broker(NODE | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"})
+    target, (queue, _) = start_broker(NODE), with_jobs(source, topic)
+    admin = Peer(source)
+    grant(admin, Acl("ANONYMOUS", "Describe", "Group", queue.group))
+    mirror = Mirror(topic, source, target)
+    mirror.create()
+    mirror.wait_for(state="copying")
+
+    assert "could run early" in mirror.run("promote", "--all", status=1)
+
+    grant(admin, Acl("ANONYMOUS", "DescribeConfigs", "Group", queue.group))
+    admin.close()
+    mirror.run("promote", "--all")
+    wait_stored(Restored(target.bootstrap, topic), waiting=2)
+
+
 def test_without_cluster_action_a_mirror_copies_start_offsets_and_says_so(start_broker, topic: str) -> None:
     source = start_broker(NODE | AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"})
     target = start_broker(NODE)

@@ -89,11 +89,15 @@ pub async fn committed(
 /// Asks for the lists that [`finish`] needs, so that no producer waits for a promotion that can not end.
 ///
 /// # Errors
-/// One line that says what a cluster did not answer.
+/// One line that says what a cluster did not answer, or may not tell.
 pub async fn prepare(source: &Cluster, here: &Cluster, name: &str) -> Result<(), String> {
-    source::all_groups(source).await?;
+    let listed = source::all_groups(source).await?;
     list(here, name).await?;
-    Ok(())
+    let Some(scope) = Scope::of(here.handle(), name, Phase::Following) else {
+        return Ok(());
+    };
+    let sharing = source::share_groups(&listed, &scope);
+    shares::check_settings((source, here), &scope, &sharing).await
 }
 
 /// Stores the last offsets of these topics, and the last state of their share groups. It opens no group, and may be repeated.

@@ -94,7 +94,33 @@ pub(crate) async fn follow(
     Box::pin(pass.run(groups)).await
 }
 
-/// The same for the sealed topics of a promotion.
+/// Fails for a group of these topics whose settings the source hides. Without its delay, its jobs would run early here.
+pub(super) async fn check_settings(
+    clusters: (&Cluster, &Cluster),
+    scope: &Scope,
+    groups: &BTreeSet<String>,
+) -> Result<(), String> {
+    let mut copied = Copied::default();
+    let mut pass = Pass::new(clusters, scope, &mut copied, Turn::Following);
+    for group in groups {
+        let call = calls::describe_configs(&[ConfigResource::Group(group.clone())], &[]);
+        let answer = clusters
+            .0
+            .call(&Target::Any, &call)
+            .await?
+            .remove(group.as_str());
+        if matches!(answer, Some(Err(it)) if it.is(ErrorCode::GroupAuthorizationFailed))
+            && !Box::pin(pass.starts(group)).await?.is_empty()
+        {
+            return Err(format!(
+                "the settings of share group {group} are not copied, so its jobs could run early. Give the mirror's user DescribeConfigs on the group"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// The same as [`follow`] for the sealed topics of a promotion.
 pub(super) async fn finish(
     clusters: (&Cluster, &Cluster),
     scope: &Scope,
