@@ -60,11 +60,26 @@ def test_uploads_ask_for_the_encryption_of_the_settings(started, store: FakeS3):
 
 def test_conditional_writes_are_probed_within_the_limit_of_a_name(started, store: FakeS3):
     store.fault = limit = OneWriteASecond()
-    store.ignores_conditions = True
     broker = started(URL)
     uploaded(broker)
-    assert limit.refused == []
+    broker.stop()
+    store.ignores_conditions = True
+    limit.written.clear()
+    broker.start()
     wait_trouble(broker.bootstrap, "ignores If-None-Match")
+    assert limit.refused == []
+
+
+def test_nothing_is_uploaded_to_a_store_without_conditional_writes(started, store: FakeS3):
+    store.ignores_conditions = True
+    broker = started(URL)
+    create_topic(broker.bootstrap, "orders", 1, TIERED)
+    Flow(broker.bootstrap, "orders").write(4_000)
+    wait_trouble(broker.bootstrap, "Nothing is uploaded until")
+    assert not store.names("/log/")
+
+    store.ignores_conditions = False
+    wait_uploaded(broker.bootstrap, "orders")
 
 
 def test_a_store_that_throttles_gets_few_requests(started, store: FakeS3):

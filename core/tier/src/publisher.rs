@@ -163,6 +163,12 @@ impl Memory {
             return Err(Failure::NoCatalog);
         }
         let (_, size) = (listed.iter().find(|it| it.0 == number)).ok_or(Failure::NoCatalog)?;
+        // Nothing is uploaded before the first catalog. A cluster that has one depends on its bucket already.
+        if overwrites == Some(true) && before.published.is_none() {
+            return Err(Failure::Host(
+                "the store ignores If-None-Match, so two clusters could both own the bucket. Nothing is uploaded until you upgrade or replace it".to_owned(),
+            ));
+        }
         let catalogs = change(io, read_back(io, number, *size).await?).await?;
         self.attempt = None;
         if catalogs.published.is_none_or(|it| it.0 < number) {
