@@ -9,6 +9,8 @@ from confluent_kafka import Consumer
 
 from mirror.cutovers import Side, becomes
 from mirror.mirrors import Logs
+from queues.sharing import Member
+from queues.test_share_backup import Restored
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import Broker, free_port, server_binary
 
@@ -105,6 +107,13 @@ def test_the_way_back_does_not_end_without_the_new_topics(target: Broker, source
     assert f"--without {topic}-new" in refusal and "unrelated" not in refusal and here.takes(topic)
     here.run("mirror", "reverse", topic, "--finish", "--without", "*-new")
     assert not here.takes(topic)
+
+
+def test_the_way_back_does_not_end_without_the_share_groups(here: Side, topic: str) -> None:
+    here.run("mirror", "promote", topic, "--all", "--reverse")
+    Member(Restored(here.bootstrap, topic)).leave()
+    assert "is not written back" in here.run("mirror", "reverse", topic, "--finish", status=2) and here.takes(topic)
+    here.run("mirror", "reverse", topic, "--finish", "--without-share-groups")
 
 
 def test_a_delete_says_that_it_ends_the_way_back(here: Side, topic: str) -> None:

@@ -82,6 +82,9 @@ pub struct ReverseArgs {
     /// Finish although these topics are not written back, with * for any characters.
     #[arg(long, requires = "finish", value_delimiter = ',', value_name = "TOPIC")]
     without: Vec<String>,
+    /// Finish although Kafka does not learn which records the share groups have finished.
+    #[arg(long, requires = "finish")]
+    without_share_groups: bool,
 }
 
 /// Arguments of `mirror unfence`.
@@ -150,20 +153,27 @@ pub(super) fn failover(args: &FailoverArgs, globals: &GlobalArgs) -> CommandResu
 pub(super) fn reverse(args: &ReverseArgs, globals: &GlobalArgs) -> CommandResult {
     let mut admin = Admin::new(globals)?;
     let kind = match args.finish {
-        true => check_all_return(&mut admin, args).map(|()| Kind::HandBack)?,
+        true => check_all_return(&mut admin, args, globals).map(|()| Kind::HandBack)?,
         false => Kind::Reverse(args.way.source(&mut admin)?),
     };
     give(&mut admin, &args.order, kind)
 }
 
 /// Only topics that came from Kafka are written back. The clients of the others would not find their records there.
-fn check_all_return(admin: &mut Admin, args: &ReverseArgs) -> Result<(), CommandError> {
+fn check_all_return(
+    admin: &mut Admin,
+    args: &ReverseArgs,
+    globals: &GlobalArgs,
+) -> Result<(), CommandError> {
     let name = &args.order.name;
     let (_, document) = admin.read(name)?;
     let mut settled: BTreeSet<_> = (document.state.written_back().map(str::to_owned)).into_btree();
     // The brokers say why there is nothing to finish.
     if settled.is_empty() {
         return Ok(());
+    }
+    if !args.without_share_groups {
+        check_share_groups(&settled, globals)?;
     }
     let is_elsewhere = |it: &DescribedTopic| {
         let mirrored = it.mirrored.as_ref();
@@ -187,6 +197,21 @@ fn check_all_return(admin: &mut Admin, args: &ReverseArgs) -> Result<(), Command
     Err(Usage(format!(
         "these topics are not written back, so Kafka would lack their records: {left}. Nothing was changed. Copy them with MirrorMaker 2 if you need them there, and then add --without {left}"
     )))
+}
+
+/// The state of share groups is not written back, so their members would repeat or skip records of these topics.
+fn check_share_groups(topics: &BTreeSet<String>, globals: &GlobalArgs) -> Result<(), CommandError> {
+    let mut here = crate::transfer::connect(globals)?;
+    for (group, listed) in here.all_groups()? {
+        if listed.is_share
+            && (here.share_starts(&group)?.values()).any(|it| topics.contains(&it.topic))
+        {
+            return Err(Usage(format!(
+                "share group {group} is not written back, so in Kafka it would repeat or skip records. Nothing was changed. Let it finish its records, add --without-share-groups, and reset its offsets in Kafka before it starts there"
+            )));
+        }
+    }
+    Ok(())
 }
 
 pub(super) fn unfence(args: &UnfenceArgs, globals: &GlobalArgs) -> CommandResult {
