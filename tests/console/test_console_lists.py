@@ -116,9 +116,9 @@ def test_a_user_with_few_permissions_gets_its_own_topics_and_groups(new_broker, 
         for kind, name in (("Topic", "little"), ("Topic", "open"), ("Group", "mine")):
             grant(admin, Acl("bob", "Describe", kind, name))
 
-    for words, rows in (("topic list", [("little", "-"), ("open", "-")]), ("group list", [("mine", "5")])):
+    for words, at, rows in (("topic list", -1, [("little", "-"), ("open", "-")]), ("group list", -2, [("mine", "5")])):
         done = run("bob", words)
-        assert [(it[0], it[-1]) for it in map(str.split, done.stdout.splitlines()[1:])] == rows and not done.stderr
+        assert [(it[0], it[at]) for it in map(str.split, done.stdout.splitlines()[1:])] == rows and not done.stderr
     assert "Describe on the cluster" in run("bob", "topic list --sort size").stderr
     assert run("bob", "topic list --brief").stdout.startswith("TOPIC   PARTITIONS  REPLICAS\n")
 

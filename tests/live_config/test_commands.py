@@ -102,7 +102,7 @@ def test_a_dry_run_speaks_to_people(lab: Lab):
     dry_run = lambda *words: run(lab.node, "config", "set", *words, "--dry-run")
     first, second, third, last = dry_run("--topic", topic, f"retention.ms={4 * HOUR_MS}").stdout.splitlines()
     assert first == "retention.ms  604800000 -> 14400000 (7 days -> 4 hours), takes effect at the next retention check"
-    assert second.startswith("  deletes 4.0 kB (12 records) in 1 of 1 partition within 20 ms; the newest is of 2")
+    assert second.startswith("  deletes 4.0 kB (12 records) in 1 of 1 partition within 40 ms; the newest is of 2")
     assert third.startswith(
         f"  the 27 records of {topic} expire after 4 hours instead of 7 days, the last in 3.5 hours"
     )

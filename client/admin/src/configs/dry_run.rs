@@ -139,7 +139,8 @@ impl Forecast {
                 words::size(effect.deleted_bytes),
                 words::count(effect.deleted_records, "record"),
                 of_all(effect.deleting_partitions),
-                words::time(self.plan.check_interval_ms.unsigned_abs()),
+                // The first check closes the newest segment, and the second deletes it.
+                words::time(self.plan.check_interval_ms.unsigned_abs().saturating_mul(2)),
                 newest.map_or_else(String::new, |time| format!("; the newest is of {time}")),
             ));
         }
