@@ -146,7 +146,7 @@ def test_old_records_under_a_short_retention_stay(started, tmp_path):
     backup("restore", tmp_path, "--as", "short", "--set", f"retention.ms={DAY_MS}", brokers=target.bootstrap)
     wait_until("retention in the other copy", PATIENCE_S, lambda: logs_of([target], "short")[0].start == 1)
     assert [it.value for it in read_partitions(target.bootstrap, "orders", 1)[0]] == [b"old"]
-    cli(target, *note.partition("Undo that with: ")[2].split())
+    cli(target, *note.partition("Undo that with: ")[2].split(), "--yes")
     wait_until("retention", PATIENCE_S, lambda: logs_of([target], "orders")[0].start == 1)
 
 
