@@ -129,13 +129,14 @@ const SUBJECTS: [(&str, &str); 19] = [
 
 /// Where a server starts with something else than the default of the table, which is the one that Kafka reports.
 #[rustfmt::skip] // A table has one line for each row.
-const OWN_DEFAULTS: [(&str, &str); 9] = [
+const OWN_DEFAULTS: [(&str, &str); 10] = [
     ("broker.heartbeat.interval.ms", "`500` in a cluster"),
     ("broker.session.timeout.ms", "`3000` (3 s) in a cluster"),
     ("chronik.memory.bytes", "a sixteenth of the machine's memory, or a quarter of a [memory limit](limits.md#memory), from 96 MiB to 4 GiB"),
     ("default.replication.factor", "`1`; `3` with three brokers or more"),
     ("listeners", "`PLAINTEXT://localhost:9092`; all interfaces if an address for other machines is advertised"),
     ("log.dir", "`./chronik-data`"),
+    ("max.connections", "no limit; under a memory limit, [as many as fit](limits.md#buffers-of-sockets)"),
     ("metrics.listener", "`localhost:9990`; all interfaces if a listener serves other machines"),
     ("min.insync.replicas", "`1`; `2` with three brokers or more"),
     ("socket.listen.backlog.size", "`1024`"),
