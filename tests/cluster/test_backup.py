@@ -25,6 +25,7 @@ from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 
+BATCH_HEADER_BYTES = 61
 PROPERTIES = SMALL | {"group.initial.rebalance.delay.ms": "0"}
 KAFKA = {"transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "3"}
 
@@ -135,7 +136,7 @@ def test_apache_kafka_moves_here_with_its_offsets(second, start_broker, tmp_path
                 report = backup("create", place, "--timeout", "30s", brokers=kafka.bootstrap)
             if end:
                 end(PATIENCE_S)
-        assert report["held_back_offsets"] == 3 and "open transactions keep the end of 3" in report["notes"][0]
+        assert report["held_back_offsets"] == 3 and "open transactions keep records of 3" in report["notes"][0]
         expected = read_partitions(kafka.bootstrap, "t", 3)
         original = logs_of([kafka], "t")
         busy = read_partitions(kafka.bootstrap, "busy", 3)
@@ -147,15 +148,17 @@ def test_apache_kafka_moves_here_with_its_offsets(second, start_broker, tmp_path
         if kafka.process is not None:
             kafka.kill9()
     assert sum(map(len, expected)) == 1_000 - 7 + 6
-    # Each log ends with the batch of the open transaction.
-    visible = [Log(log.start, log.end - 1, [it for it in log.batches if b"never seen" not in it]) for log in original]
+    # Each log ends with the batch of the open transaction, and a restored one with an empty batch in its place.
+    visible = [Log(log.start, log.end, [it for it in log.batches if b"never seen" not in it]) for log in original]
 
     one = start_broker(PROPERTIES)
     second.start()
     wait_until("three brokers", PATIENCE_S, lambda: len(admin(second.bootstrap).list_topics().brokers) == 3)
     for brokers, bootstrap in [([one], one.bootstrap), (second.nodes, second.bootstrap)]:
         backup("restore", place, "--replicas", len(brokers), "--timeout", "30s", brokers=bootstrap)
-        assert_equal(logs_of(brokers, "t"), visible)
+        restored = logs_of(brokers, "t")
+        assert [len(it.batches[-1]) for it in restored] == [BATCH_HEADER_BYTES] * 3
+        assert_equal([Log(it.start, it.end, it.batches[:-1]) for it in restored], visible)
         assert read_partitions(bootstrap, "t", 3) == expected
         assert all(
             mine and mine == all_of[: len(mine)] for mine, all_of in zip(read_partitions(bootstrap, "busy", 3), busy)
