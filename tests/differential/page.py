@@ -187,11 +187,6 @@ OTHERS = (
     ),
     Row(
         Subject.MISSING,
-        "`max.connection.creation.rate`",
-        "A limit is refused. Use the quota `connection_creation_rate`.",
-    ),
-    Row(
-        Subject.MISSING,
         "`max.connections.per.ip.overrides`",
         "It is refused. `max.connections.per.ip` holds for every address.",
     ),
