@@ -59,7 +59,8 @@ def bytes_on_disk(node: Node, partition: int) -> int:
 
 @pytest.mark.gate
 def test_three_nodes_lose_a_leader_and_then_all_disks(cluster: Cluster, tmp_path: Path):
-    cluster.start(with_bucket(tmp_path))
+    # The producer outlives the disks, and would create the topic anew.
+    cluster.start(with_bucket(tmp_path) | {"auto.create.topics.enable": "false"})
     flow = create(cluster, [[1, 2, 3], [2, 3, 1]], TIERED)
     flow.write(MB)
     wait_uploaded(cluster.bootstrap, "orders")

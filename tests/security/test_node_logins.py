@@ -107,7 +107,9 @@ def test_nodes_log_in_to_each_other_and_let_nobody_else_in(nodes: list[Node], to
     third.properties[key] = third.properties[key].replace(NODE.secret, "outdated")
     third.spawn()
     logged(third, "login failed", "User:node", "the password is wrong")
-    logged(first, "no connection to node 3", "refuses to authenticate node by PLAIN")
+    # Only the controller is sure to connect.
+    is_told = lambda: any("refuses to authenticate node by PLAIN" in it.stderr() for it in (first, second))
+    wait_until("the refusal of the third node", PATIENCE_S, is_told)
     assert third.stderr().count("Kafka Server started") == 1
 
 
