@@ -197,7 +197,8 @@ fn draw_setup(seed: Seed, options: &Options) -> Setup {
     }
     if (options.overload).has_one_in(8, seed.stream(Purpose::Overload, 0)) {
         super::overload::draw(seed, &mut setup);
-    } else if !setup.has_sickness && seed.stream(Purpose::Setup, 6).below(12) == 0 {
+    } else if brokers == 1 && seed.stream(Purpose::Setup, 6).below(12) == 0 {
+        // A cluster would demote a node whose journal stands still, and the checker would know of no fault.
         setup.delay_trims();
     }
     setup
