@@ -155,6 +155,12 @@ impl ClusterView {
         self.image.level() >= chronik_model::Form::Tag(85, 10_001).level()
     }
 
+    /// Whether a supplement may have its extension.
+    #[must_use]
+    pub fn has_share_extensions(&self) -> bool {
+        self.image.level() >= chronik_model::Form::Field("share extension").level()
+    }
+
     /// The effective settings of a share group. Those of a group with overrides are resolved anew with each call.
     #[must_use]
     pub fn share_config(&self, group_id: &str) -> Cow<'_, ShareConfig> {

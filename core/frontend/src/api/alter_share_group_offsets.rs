@@ -9,6 +9,7 @@
 use bytes::Bytes;
 use chronik_controller::TopicImage;
 use chronik_coordinator::{ShareGroupRequest, ShareStart};
+use chronik_messages::ClusterView;
 use chronik_model::rights::Operation::Read;
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_protocol::messages::alter_share_group_offsets_request::AlterShareGroupOffsetsRequestPartition as Wanted;
@@ -18,7 +19,7 @@ use chronik_protocol::messages::alter_share_group_offsets_response::{
 use chronik_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, uuid,
 };
-use chronik_share::state::decode_progress;
+use chronik_share::state::{Extension, decode_progress};
 
 use super::groups::{ask, flatten};
 use super::partitions::{ByTopic, codes, existing};
@@ -43,13 +44,12 @@ pub(super) fn handle(
         }
     });
     let (mut starts, mut are_sound) = (Vec::new(), true);
-    let takes_progress = context.view.has_share_supplements();
     let slots = existing(context, wanted, |topic: &TopicImage, index, wanted| {
         let partition = TopicPartition {
             topic_id: topic.id,
             partition: PartitionIndex(index),
         };
-        let start = start_of(&wanted, takes_progress);
+        let start = start_of(&wanted, context.view);
         are_sound &= start.is_some();
         starts.push((partition, start.unwrap_or_default()));
     });
@@ -77,19 +77,22 @@ pub(super) fn handle(
     ask(context, Read, (group_id, alter), PICK_CHANGED, finish)
 }
 
-/// `None` if the ranges are malformed, or [`RANGES_TAG`] has more than every node can store.
-fn start_of(wanted: &Wanted, takes_progress: bool) -> Option<ShareStart> {
+/// `None` if the ranges are malformed, or have more than every node can store.
+fn start_of(wanted: &Wanted, view: &ClusterView) -> Option<ShareStart> {
     let offset = (wanted.start_offset >= 0).then_some(Offset(wanted.start_offset));
     let tagged = |tag| {
         let found = wanted.unknown_tagged_fields.get(&tag);
         found.filter(|it| offset.is_some() && !it.is_empty())
     };
-    let progress = tagged(PROGRESS_TAG).filter(|_| takes_progress);
+    let progress = tagged(PROGRESS_TAG).filter(|_| view.has_share_supplements());
     let mut ranges = Bytes::new();
     if let Some(bytes) = progress.or_else(|| tagged(RANGES_TAG)) {
         let (found, supplement) = decode_progress(bytes)?;
         let has_backoff = found.iter().any(|it| it.backoff_until_ms.is_some());
         if progress.is_none() && (has_backoff || !supplement.is_empty()) {
+            return None;
+        }
+        if supplement.extension != Extension::default() && !view.has_share_extensions() {
             return None;
         }
         // With the same bytes, the group would keep the whole request in memory.

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use chronik_messages::{ShareMember, ShareReply, Ticket};
 use chronik_model::{ErrorCode, Mono, TopicPartition, mutant};
 use chronik_share::partition::ShareAcks;
-use chronik_share::state::{ShareKey, StateOp};
+use chronik_share::state::{Extension, ShareKey, StateOp};
 
 use super::{Hosted, Shares, key_of};
 use crate::ShardOutputs;
@@ -139,6 +139,8 @@ impl Shares {
                 (loaded.machine).write(cx.now, loaded.state_epoch, led.replica.leader_epoch());
             if !cx.replicas.view().has_share_supplements() {
                 write.keep_to_kafkas_fields();
+            } else if !cx.replicas.view().has_share_extensions() {
+                write.supplement.extension = Extension::default();
             }
             loaded.sent = loaded.machine.last_change();
             cx.state_calls

@@ -26,6 +26,7 @@ impl SharePartition {
             loaded.load_range(now, stored);
         }
         (loaded.schedule, loaded.losses) = (Schedule::load(supplement, start), supplement.losses);
+        loaded.given_up = supplement.extension.given_up.clone();
         // New records extend the last stretch. Only a restore can bring ranges behind it.
         if let Some(waiting) = loaded.schedule.span() {
             loaded.ranges.extend_to(waiting.end);
@@ -38,6 +39,7 @@ impl SharePartition {
     /// Forgets everything from `end` on, where other records have taken the place of those that the state is about. Only for
     /// a share-partition that was just loaded.
     pub fn cut(&mut self, end: Offset) {
+        self.given_up.remove(&(end..Offset(i64::MAX)));
         let mut supplement = self.schedule.stored();
         if end < self.ranges.end() || supplement.cancelled.iter().any(|it| end < it.span.end) {
             self.ranges.cut(end);
@@ -133,6 +135,7 @@ impl SharePartition {
         if mutant!(CancelNotStored) {
             supplement.cancelled.clear();
         }
+        supplement.extension.given_up = self.given_up.clone();
         supplement.losses = Losses {
             given_up: self.losses.given_up.saturating_add(self.counters.discarded),
             expired: self.losses.expired.saturating_add(self.counters.expired),

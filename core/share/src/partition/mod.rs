@@ -48,7 +48,7 @@ pub use view::{
     Acquired, BlockingKey, Counters, PartitionView, RangeState, RangeView, WaitingBlock,
 };
 
-use crate::state::{Losses, Supplement};
+use crate::state::{GivenUp, Losses, Supplement};
 
 /// Most unfinished records in flight. With a finished range between any two, their state still fits into one batch.
 pub const MAX_UNFINISHED: u16 = 16_000;
@@ -69,6 +69,7 @@ pub struct SharePartition {
     backoffs: BinaryHeap<Reverse<(Mono, Offset, Offset)>>,
     /// As loaded.
     losses: Losses,
+    given_up: GivenUp,
     changes: u64,
     confirmed: u64,
     /// Writes replace the whole state until this change is confirmed.
@@ -127,6 +128,12 @@ impl SharePartition {
         }
         self.config = config;
         if self.config.dead_letters.is_none() {
+            for range in self.ranges.of(RangeState::Archiving, Offset::ZERO) {
+                if range.state == State::Archiving(DeadCause::Exhausted) {
+                    self.counters.discarded += range.records();
+                    self.given_up.add(range.span.clone());
+                }
+            }
             self.finish_archiving(self.ranges.start()..self.ranges.end());
         }
         self.settle();
@@ -175,7 +182,8 @@ impl SharePartition {
         let is_stored = spans.clone().any(|(_, kind)| kind != AckKind::Renew);
         let change = if is_stored { self.next_change() } else { 0 };
         for (span, kind) in spans {
-            let mut verdict = Verdict::new(&self.config, &mut self.counters, change);
+            let mut verdict =
+                Verdict::new(&self.config, &mut self.counters, &mut self.given_up, change);
             (self.ranges).change(span.clone(), |range| verdict.acknowledge(now, range, kind));
             match kind {
                 AckKind::Release => self.begin_backoff(now, span),
@@ -223,6 +231,8 @@ impl SharePartition {
 
     /// Finishes all offsets below the log start, whoever holds them.
     pub fn follow_log_start(&mut self, log_start: Offset) {
+        // That needs no write: whoever reads the spans knows the log start too.
+        self.given_up.remove(&(Offset::ZERO..log_start));
         let start = self.ranges.start();
         if log_start <= start {
             return;
@@ -307,6 +317,7 @@ impl SharePartition {
             lock_due: None,
             backoffs: BinaryHeap::new(),
             losses: Losses::default(),
+            given_up: GivenUp::default(),
             changes: 0,
             confirmed: 0,
             whole_until: 0,
@@ -368,7 +379,12 @@ impl SharePartition {
         let mut count = 0;
         for span in spans {
             count += span.end.0.abs_diff(span.start.0);
-            let mut verdict = Verdict::new(&self.config, &mut self.counters, self.changes);
+            let mut verdict = Verdict::new(
+                &self.config,
+                &mut self.counters,
+                &mut self.given_up,
+                self.changes,
+            );
             self.ranges
                 .change(span.clone(), |range| verdict.end_attempt(range));
             if let Some(now) = backoff_from {

@@ -6,11 +6,13 @@ use chronik_model::{Mono, Offset};
 
 use super::ranges::{Range, State};
 use super::{AckKind, Counters, DeadCause};
+use crate::state::GivenUp;
 
 /// What becomes of held records in one change.
 pub(super) struct Verdict<'a> {
     config: &'a ShareConfig,
     counters: &'a mut Counters,
+    given_up: &'a mut GivenUp,
     change: u64,
 }
 
@@ -18,11 +20,13 @@ impl<'a> Verdict<'a> {
     pub(super) const fn new(
         config: &'a ShareConfig,
         counters: &'a mut Counters,
+        given_up: &'a mut GivenUp,
         change: u64,
     ) -> Self {
         Self {
             config,
             counters,
+            given_up,
             change,
         }
     }
@@ -60,6 +64,7 @@ impl<'a> Verdict<'a> {
             self.counters.exhausted += range.records();
             if self.config.dead_letters.is_none() {
                 self.counters.discarded += range.records();
+                self.given_up.add(range.span.clone());
             }
             self.give_up(range, DeadCause::Exhausted);
         } else {

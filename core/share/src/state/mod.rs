@@ -1,6 +1,7 @@
 //! The durable state of share-partitions, and its coordinator: one machine for each partition of `__share_group_state`.
 
 mod coordinator;
+mod given_up;
 mod ranges;
 mod record;
 mod request;
@@ -11,8 +12,11 @@ mod tests;
 mod wire;
 
 pub use coordinator::StateCoordinator;
+pub use given_up::{GivenUp, MAX_GIVEN_UP};
 pub use ranges::{decode_progress, encode_progress};
 pub use request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};
 pub use stored::{DeliveryState, ShareKey, StateEpoch, StoredRange, StoredState};
-pub use supplement::{Cancelled, Losses, MAX_CANCELLED, MAX_STRETCHES, Stretch, Supplement};
+pub use supplement::{
+    Cancelled, Extension, Losses, MAX_CANCELLED, MAX_STRETCHES, Stretch, Supplement,
+};
 pub use wire::{ByTopic, SUPPLEMENT_TAG, StateApi, encode_request};

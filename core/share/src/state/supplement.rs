@@ -1,8 +1,10 @@
 //! What is stored of a share-partition beside Kafka's fields, from feature version 3 on.
 
-use chronik_model::Offset;
 use chronik_model::codec::wire::{Reader, WireError, Writer};
+use chronik_model::codec::{Decode, Encode, own};
+use chronik_model::{Offset, fields};
 
+use super::GivenUp;
 use crate::partition::Span;
 
 /// Most stretches of one share-partition.
@@ -27,6 +29,21 @@ pub struct Supplement {
     pub counts_cancelled: bool,
     /// Since the group's offsets were last set.
     pub losses: Losses,
+    /// It is stored from feature version 4 on.
+    pub extension: Extension,
+}
+
+/// The end of a supplement. It is left out while all its fields have their defaults.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Extension {
+    /// What a redrive can bring back without dead letters.
+    pub given_up: GivenUp,
+}
+
+fields! { own:
+    struct Extension {
+        given_up,
+    }
 }
 
 /// A span of offsets in which all records behind a cursor are waiting, and no others.
@@ -74,13 +91,16 @@ impl Supplement {
         };
         self.stretches.retain_mut(|it| shorten(&mut it.span));
         self.cancelled.retain_mut(|it| shorten(&mut it.span));
+        self.extension.given_up.remove(&(end..Offset(i64::MAX)));
         if self.stretches.is_empty() {
             (self.waiting, self.earliest_ms) = (0, 0);
         }
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        size_of_val(&*self.stretches) + size_of_val(&*self.cancelled)
+        size_of_val(&*self.stretches)
+            + size_of_val(&*self.cancelled)
+            + size_of_val(self.extension.given_up.spans())
     }
 
     pub(super) fn write(&self, out: &mut Writer<'_>) {
@@ -101,9 +121,12 @@ impl Supplement {
         out.i64(count(self.losses.given_up));
         out.i64(count(self.losses.expired));
         out.i64(self.losses.at_ms);
+        if self.extension != Extension::default() {
+            self.extension.write(out);
+        }
     }
 
-    /// It gives `None` for spans that are too many, negative or out of order.
+    /// Reads all that is left. It gives `None` for spans that are too many, negative or out of order.
     pub(super) fn read(it: &mut Reader<'_>) -> Result<Option<Self>, WireError> {
         let count = |number: i64| u64::try_from(number).unwrap_or(0);
         let mut found = Self::default();
@@ -122,6 +145,9 @@ impl Supplement {
             expired: count(it.i64()?),
             at_ms: it.i64()?,
         };
+        if it.remaining() > 0 {
+            found.extension = Extension::read(it)?;
+        }
         let is_valid = found.stretches.len() <= MAX_STRETCHES
             && found.cancelled.len() <= MAX_CANCELLED
             && are_sorted(found.stretches.iter().map(|it| &it.span))

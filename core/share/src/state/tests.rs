@@ -326,7 +326,7 @@ fn waiting() -> Supplement {
         earliest_ms: 20,
         cancelled: vec![cancelled],
         counts_cancelled: true,
-        losses: Losses::default(),
+        ..Supplement::default()
     }
 }
 
