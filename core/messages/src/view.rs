@@ -161,6 +161,14 @@ impl ClusterView {
         self.image.level() >= chronik_model::Form::Field("share extension").level()
     }
 
+    /// The groups that have a delay, whether they exist or not, each with that delay in ms.
+    pub fn delayed_groups(&self) -> impl Iterator<Item = (&str, i64)> {
+        self.image.groups_with_configs().filter_map(|(group, own)| {
+            let delay_ms: i64 = own.get("chronik.share.delay.ms")?.trim().parse().ok()?;
+            (delay_ms >= 0).then_some((group.as_str(), delay_ms))
+        })
+    }
+
     /// The effective settings of a share group. Those of a group with overrides are resolved anew with each call.
     #[must_use]
     pub fn share_config(&self, group_id: &str) -> Cow<'_, ShareConfig> {

@@ -41,5 +41,5 @@ pub use level::{Form, Level};
 pub use offset::Offset;
 pub use pattern::Pattern;
 pub use principal::Principal;
-pub use share_summary::ShareSummary;
+pub use share_summary::{GivenUpSpans, RELAY_PREFIX, ShareSummary};
 pub use time::{ClusterTime, Mono, Now, TimeRange};

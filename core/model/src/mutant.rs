@@ -367,6 +367,8 @@ mod chosen {
         RetentionIgnoresHold: "retention deletes records that a reader holds",
         CompactionIgnoresHold: "compaction removes records that a reader holds",
         BucketIgnoresHold: "retention and compaction in the bucket take records that a reader holds",
+        RetentionIgnoresDelay: "retention counts from a job's timestamp, and not from when it is due",
+        GivenUpForgotten: "a share group without dead letters does not store which records it has given up",
         TableCommitIgnoresOffsets: "a table's writer commits its files although the table's offsets have moved",
         TableCommitIgnoresCleanup: "a table's writer commits files that a cleanup may have deleted",
     }

@@ -3,6 +3,18 @@
 use crate::codec::own;
 use crate::{Offset, fields};
 
+/// The member id of a relay begins with this. A record can not make a relay fail, so its deliveries use up no attempts.
+pub const RELAY_PREFIX: &str = "chronik-relay-";
+
+/// The records that a share-partition has given up without dead letters, and that no redrive has taken.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct GivenUpSpans {
+    /// Each first offset and end, in order. The log may not have them any more.
+    pub spans: Vec<(Offset, Offset)>,
+    /// Below this offset, the spans have other records too.
+    pub exact_from: Offset,
+}
+
 /// The waiting and lost records of a share-partition. It is known without members, and survives its leader.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct ShareSummary {
@@ -21,6 +33,7 @@ pub struct ShareSummary {
 }
 
 fields! { own:
+    struct GivenUpSpans { spans, exact_from }
     struct ShareSummary { first_unfinished, waiting, earliest_ms, given_up, expired, last_loss_ms }
 }
 

@@ -134,6 +134,9 @@ impl Shard {
                     self.with_shares(now, out, |it, cx| it.state_answered(answer, cx));
                 }
                 StateCaller::Group => coordinators.share_state_changed(now, replicas, &answer),
+                StateCaller::Retention => {
+                    (self.maintenance).jobs_answered(now.mono, replicas, answer, out);
+                }
                 StateCaller::Summary(_) => {
                     coordinators.share_state_summarized(now, replicas, answer)
                 }

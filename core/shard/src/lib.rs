@@ -14,6 +14,7 @@ mod following;
 mod gauges;
 mod handover;
 mod hold;
+mod job_holds;
 mod leading;
 mod maintenance;
 mod metadata;
@@ -511,6 +512,7 @@ impl Shard {
         self.shares.tick(now.mono, out);
         self.state_calls.tries.wake(now.mono);
         self.with_tiering(now, out, Tiering::tick);
+        self.maintenance.jobs.send(now.mono, &mut self.state_calls);
         for partition in self.following.new_replicas.take_due(now.mono) {
             let view = Arc::clone(self.replicas.view());
             if view.image.partition(partition).is_some() && !self.following.is_stopping {

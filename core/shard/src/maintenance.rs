@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_memory::{Lease, Line, Place};
-use chronik_messages::{PartitionAnswer, RetentionPreview};
+use chronik_messages::{Leadership, Message, PartitionAnswer, RetentionPreview, TierNews};
 use chronik_model::{IntoBTree, Mono, Now, TopicPartition};
 use chronik_storage::LogSlot;
 use chronik_storage::compaction::{Committed, CompactionSettings};
@@ -13,7 +13,9 @@ use chronik_storage::log::{PartitionLog, Retention};
 
 use super::ShardOutputs;
 use super::hold;
+use super::job_holds::JobHolds;
 use super::replicas::Replicas;
+use super::state_calls::StateAnswer;
 use super::wall_clock::WallClock;
 
 /// When a shard looks at its logs next.
@@ -25,6 +27,7 @@ pub(super) struct Maintenance {
     /// The node stops: neither of the two is armed again.
     is_stopping: bool,
     pub(super) clock: WallClock,
+    pub(super) jobs: JobHolds,
     /// When logs that do not journal are synced: those that have something to sync.
     flush: BTreeMap<LogSlot, Mono>,
     flush_order: BTreeSet<(Mono, LogSlot)>,
@@ -43,7 +46,7 @@ impl Maintenance {
     pub(super) fn next(&self) -> Option<Mono> {
         let flush = self.flush_order.first().map(|(due, _)| *due);
         let cleanup = self.retention.into_iter().chain(self.compaction);
-        cleanup.chain(flush).min()
+        cleanup.chain(flush).chain(self.jobs.deadline()).min()
     }
 
     /// Ends retention and compaction for a stop. They would remove segments that the last checkpoint names.
@@ -112,6 +115,31 @@ impl Maintenance {
         self.compaction = self.compaction.map(|due| due.min(backoff));
     }
 
+    /// A state coordinator has told how far a share group has come. What has waited for that is looked at again.
+    pub(super) fn jobs_answered(
+        &mut self,
+        now: Mono,
+        replicas: &Replicas,
+        answer: StateAnswer,
+        out: &mut ShardOutputs,
+    ) {
+        /// The answers about other partitions come meanwhile.
+        const GATHER_MS: i64 = 50;
+        let partition = answer.key.partition;
+        if !self.jobs.answered(now, answer) {
+            return;
+        }
+        let soon = now.plus_ms(GATHER_MS);
+        self.retention = self.retention.map(|due| due.min(soon));
+        self.compaction = self.compaction.map(|due| due.min(soon));
+        let led = replicas.led_slot(partition);
+        if let Some(slot) = led.filter(|it| replicas.held_log(*it).config.is_tiered) {
+            let epoch = replicas.led(slot).replica.leader_epoch();
+            let news = TierNews::Hurry(Leadership { partition, epoch });
+            out.messages.push(Message::Tier(news));
+        }
+    }
+
     /// What the next check would delete of a log under other settings, and under its own.
     pub(super) fn preview_retention(
         &mut self,
@@ -160,7 +188,13 @@ impl Maintenance {
             let wall_ms = self.clock.read(now, replicas, out);
             let slots = replicas.held().map(|(_, slot)| slot);
             let compacted: BTreeMap<_, _> = slots
-                .filter_map(|slot| Some((slot, committed_to_compact(replicas, slot, wall_ms)?)))
+                .filter_map(|slot| {
+                    let now = (now.mono, wall_ms);
+                    Some((
+                        slot,
+                        committed_to_compact(replicas, &mut self.jobs, slot, now)?,
+                    ))
+                })
                 .into_btree();
             let committed = |slot| {
                 let mut committed: Committed = *compacted.get(&slot)?;
@@ -264,8 +298,12 @@ impl Maintenance {
             if let Some(led) = replicas.partition_of(slot) {
                 let visible_end = led.replica.high_watermark();
                 let held = hold::retention_end(replicas, slot, wall_ms);
-                let end = held.map_or(visible_end, |it| it.min(visible_end));
-                let before = replicas.held_log(slot).log_start;
+                let log = replicas.held_log(slot);
+                let takes = log.config.retention().preview(log, wall_ms).is_some();
+                let view = replicas.try_view().filter(|_| takes);
+                let jobs = view.and_then(|it| self.jobs.end((now.mono, wall_ms), it, log));
+                let end = held.into_iter().chain(jobs).fold(visible_end, Ord::min);
+                let before = log.log_start;
                 replicas.store.retain(slot, trusted, end);
                 let log = replicas.held_log(slot);
                 shortened.extend((log.log_start != before).then_some(log.partition));
@@ -301,14 +339,22 @@ fn compaction_settings(replicas: &Replicas) -> Option<CompactionSettings> {
 }
 
 /// `None` for a log that is not to be compacted now.
-fn committed_to_compact(replicas: &Replicas, slot: LogSlot, wall_ms: i64) -> Option<Committed> {
+fn committed_to_compact(
+    replicas: &Replicas,
+    jobs: &mut JobHolds,
+    slot: LogSlot,
+    (now, wall_ms): (Mono, i64),
+) -> Option<Committed> {
     // Settings and ISRs of a view from before the registration may be outdated.
     let view = replicas.try_view().filter(|view| view.is_current)?;
     let log = replicas.held_log(slot);
     log.config.compact?;
     let state = view.image.partition(log.partition);
+    let end = replicas.committed_end(slot);
+    let has_closed = !log.config.is_tiered && log.segments.len() > 1;
+    let held = has_closed.then(|| jobs.end((now, wall_ms), view, log));
     let committed = Committed {
-        end: replicas.committed_end(slot),
+        end: held.flatten().map_or(end, |it| it.min(end)),
         is_on_all_replicas: state.is_some_and(|it| it.isr.len() == it.replicas.len()),
     };
     Some(hold::to_compact(replicas, log, committed, wall_ms))

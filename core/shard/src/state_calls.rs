@@ -41,6 +41,8 @@ pub(crate) enum StateCaller {
     Group,
     /// Somebody who wants a summary, by a number of its own.
     Summary(u64),
+    /// A replica, which wants a summary before it deletes records.
+    Retention,
 }
 
 /// What has come of a call.

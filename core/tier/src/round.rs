@@ -17,7 +17,7 @@ use chronik_model::{LeaderEpoch, Mono, NodeId, Now, Offset, TopicPartition, muta
 pub use self::compaction::Compaction;
 use self::compaction::Compactor;
 use self::garbage::Garbage;
-pub use self::retention::Retention;
+pub use self::retention::{JobHold, Retention};
 use crate::ask::{Ask, Reply};
 use crate::job::{Failure, Input, Io, Outbox, Worker};
 use crate::manifest::{Node, Root, Span};
@@ -87,6 +87,8 @@ pub struct Settings {
     pub compaction: Option<Compaction>,
     /// Retention and compaction leave this offset alone, and all later ones.
     pub held_from: Option<Offset>,
+    /// They also end at the first object that may have such jobs.
+    pub jobs: Option<JobHold>,
     /// The opposite of `remote.log.copy.disable`.
     pub copies: bool,
     /// The topic leaves the bucket. Its head gets no new root, and only the log start moves.
@@ -396,6 +398,7 @@ impl Default for Settings {
             retention: Retention::default(),
             compaction: None,
             held_from: None,
+            jobs: None,
             copies: true,
             is_leaving: false,
             awaits_schemas: false,

@@ -53,6 +53,7 @@ impl Shares {
         match &order.action {
             StateAction::Look(number) => {
                 let position = SharePosition {
+                    given_up: chronik_model::GivenUpSpans::default(),
                     start_offset: known.and_then(|it| it.1).map(Offset),
                     leader_epoch: LeaderEpoch::NONE,
                     lag: None,

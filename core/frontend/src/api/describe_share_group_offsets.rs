@@ -16,7 +16,7 @@ use chronik_model::rights::Operation::Describe;
 use chronik_model::{ErrorCode, PartitionIndex, TopicId, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::GroupId;
-use chronik_protocol::own::shares::{Field, SUMMARY_TAG, SummaryTag};
+use chronik_protocol::own::shares::{Field, GIVEN_UP_TAG, SUMMARY_TAG, SummaryTag};
 use chronik_protocol::share::{
     DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse, DescribedGroup,
     DescribedPartition, DescribedTopic, OffsetsTopic, Tags,
@@ -33,6 +33,7 @@ struct Positions {
     partitions: BTreeMap<TopicPartition, SharePosition>,
     delay_ms: Option<i64>,
     now_ms: i64,
+    keeps_given_up: bool,
 }
 
 /// A topic of the request, with its id or why it has none.
@@ -58,7 +59,7 @@ pub(super) fn handle(
         named.push((topics, delay_ms));
     }
     let (image, permissions) = (Arc::clone(&context.view.image), context.permissions());
-    let now_ms = context.now.wall_ms;
+    let (now_ms, keeps_given_up) = (context.now.wall_ms, context.view.has_share_extensions());
     let pick = pick!(GroupResponse::Share(ShareGroupResponse::Offsets(found)) => found);
     ask_each(context, Describe, questions, pick, move |answers| {
         let groups = answers.into_iter().zip(named);
@@ -68,6 +69,7 @@ pub(super) fn handle(
                 partitions,
                 delay_ms,
                 now_ms,
+                keeps_given_up,
             });
             let topics = found.map(|found| match named {
                 Some(named) => named.into_iter().map(|it| topic(it, &found)).collect(),
@@ -165,6 +167,9 @@ impl Positions {
         let mut tags = Tags::new();
         if position.start_offset.is_some() && (has_records || self.delay_ms.is_some()) {
             tags.insert(SUMMARY_TAG, told.encode());
+        }
+        if self.keeps_given_up && told.0.given_up > 0 {
+            tags.insert(GIVEN_UP_TAG, position.given_up.encode());
         }
         tags
     }

@@ -11,6 +11,9 @@ use chronik_model::{ErrorCode, NodeId, Offset, ShareSummary, TopicPartition, fie
 /// records there.
 pub const SUMMARY_TAG: u32 = 10_000;
 
+/// Of the same, from feature version 4 on: [`chronik_model::GivenUpSpans`], if the group has given up records there.
+pub const GIVEN_UP_TAG: u32 = 10_005;
+
 /// The stored figures, and the group's delay in ms.
 pub type SummaryTag = (ShareSummary, Option<i64>);
 

@@ -52,9 +52,12 @@ impl Hosted {
         if count > told && next_at <= now {
             loaded.told_given_up = (count, now.plus_ms(TELL_EVERY_MS));
             let topic = cx.replicas.view().image.topic(key.partition.topic_id);
+            let advice = match cx.replicas.view().has_share_extensions() {
+                true => "`chronik group redrive` runs them again",
+                false => "To keep such records, set errors.deadletterqueue.topic.name on the group",
+            };
             cx.out.warnings.push(format!(
-                "share group {:?} has given up {} records of {}-{} at share.delivery.count.limit. To keep such records, set \
-                 errors.deadletterqueue.topic.name on the group",
+                "share group {:?} has given up {} records of {}-{} at share.delivery.count.limit. {advice}",
                 key.group,
                 count - told,
                 topic.map_or("", |it| it.name.as_str()),

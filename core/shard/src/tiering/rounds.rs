@@ -61,6 +61,10 @@ impl Tiering {
         settings.awaits_schemas = awaits_schemas(cx.replicas, partition);
         settings.held_from =
             crate::hold::bucket_end(cx.replicas, log, local.waiting_bytes, eviction.wall_ms);
+        if settings.retention != Retention::default() || settings.compaction.is_some() {
+            let now = (cx.now.mono, eviction.wall_ms);
+            settings.jobs = cx.maintenance.jobs.of(now, view, log);
+        }
         Some(Facts {
             heads,
             is_admitted: eviction.is_admitted,

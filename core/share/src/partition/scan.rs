@@ -174,8 +174,12 @@ impl SharePartition {
         {
             return Err(ErrorCode::InvalidRecordState);
         }
-        let remembered = self.schedule.cancel(&span, self.ranges.end());
-        remembered.map_err(|()| ErrorCode::PolicyViolation)?;
+        // A redrive cancels the given-up records that it has copied. None of those waits.
+        if !self.given_up.has_all(&span) {
+            let remembered = self.schedule.cancel(&span, self.ranges.end());
+            remembered.map_err(|()| ErrorCode::PolicyViolation)?;
+        }
+        self.given_up.remove(&span);
         let change = self.next_change();
         self.ranges.change(span, |range| {
             if !range.state.is_finished() {

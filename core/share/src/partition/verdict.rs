@@ -2,7 +2,7 @@
 
 use chronik_model::config::ShareConfig;
 use chronik_model::rng::Rng;
-use chronik_model::{Mono, Offset};
+use chronik_model::{Mono, Offset, RELAY_PREFIX, mutant};
 
 use super::ranges::{Range, State};
 use super::{AckKind, Counters, DeadCause};
@@ -57,13 +57,19 @@ impl<'a> Verdict<'a> {
         }
     }
 
-    /// The records are available again, unless this was their last attempt.
+    /// The records are available again, unless this was their last attempt. What a relay has held was no attempt.
     pub(super) fn end_attempt(&mut self, range: &mut Range) {
         assert!(range.attempts > 0, "a running attempt is counted");
-        if range.attempts >= self.config.delivery_count_limit {
+        let is_relay = |member: &str| member.starts_with(RELAY_PREFIX);
+        if matches!(&range.state, State::Held { member, .. } if is_relay(member)) {
+            (range.attempts, range.peers) = (range.attempts - 1, 0);
+            (range.state, range.changed) = (State::Available, self.change);
+        } else if range.attempts >= self.config.delivery_count_limit {
             self.counters.exhausted += range.records();
             if self.config.dead_letters.is_none() {
                 self.counters.discarded += range.records();
+            }
+            if self.config.dead_letters.is_none() && !mutant!(GivenUpForgotten) {
                 self.given_up.add(range.span.clone());
             }
             self.give_up(range, DeadCause::Exhausted);

@@ -1,9 +1,9 @@
 //! The records that a group without dead letters has given up. They are kept until they are redriven, cancelled or deleted.
 
-use chronik_model::Offset;
 use chronik_model::codec::own::{Reader, Writer};
 use chronik_model::codec::wire::WireError;
 use chronik_model::codec::{Decode, Encode};
+use chronik_model::{GivenUpSpans, Offset};
 
 use crate::partition::Span;
 
@@ -29,6 +29,23 @@ impl GivenUp {
     #[must_use]
     pub const fn exact_from(&self) -> Offset {
         self.exact_from
+    }
+
+    /// What a client is told.
+    #[must_use]
+    pub fn told(&self) -> GivenUpSpans {
+        GivenUpSpans {
+            spans: Vec::from_iter(self.spans.iter().map(|it| (it.start, it.end))),
+            exact_from: self.exact_from,
+        }
+    }
+
+    /// Whether it is sure that all of these offsets were given up.
+    #[must_use]
+    pub fn has_all(&self, span: &Span) -> bool {
+        let place = self.spans.partition_point(|it| it.end < span.end);
+        let around = self.spans.get(place);
+        self.exact_from <= span.start && around.is_some_and(|it| it.start <= span.start)
     }
 
     /// Adds offsets.

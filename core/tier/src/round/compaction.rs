@@ -13,6 +13,9 @@ use crate::job::Failure;
 use crate::manifest::{AbortedList, Entry, Span, Survey};
 use crate::tree::Tree;
 
+/// What keeps a pass from taking more.
+type Holds = (Option<Offset>, Option<(Offset, i64)>);
+
 /// When a compaction is due.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Compaction {
@@ -29,7 +32,7 @@ pub struct Compaction {
 pub(super) struct Compactor {
     pass: Option<Pass>,
     /// No pass is due for this revision, these settings and this hold before this wall time in ms.
-    rest: Option<(u64, Compaction, Option<Offset>, i64)>,
+    rest: Option<(u64, Compaction, Holds, i64)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -68,9 +71,8 @@ impl Turn<'_> {
         };
         let rests = compactor
             .rest
-            .is_some_and(|(revision, known, held_from, until_ms)| {
-                (revision, known, held_from)
-                    == (head.revision, settings, self.facts.settings.held_from)
+            .is_some_and(|(revision, known, holds, until_ms)| {
+                (revision, known, holds) == (head.revision, settings, self.holds())
                     && self.facts.wall_ms < until_ms
             });
         compactor.is_at_work() || (head.all.end > head.clean_end.max(head.start) && !rests)
@@ -120,7 +122,9 @@ impl Turn<'_> {
         while let Some(entry) = tree.find(dirty.map_or(from, |it| it.end)).await? {
             let ripe_ms = entry.span.newest_ms.saturating_add(settings.min_lag_ms);
             let is_young = settings.min_lag_ms > 0 && ripe_ms > now_ms;
-            if is_young || held_from.is_some_and(|it| it < entry.span.end) {
+            let jobs = self.facts.settings.jobs;
+            let has_jobs = jobs.is_some_and(|it| it.covers(entry.span.end, entry.span.newest_ms));
+            if is_young || has_jobs || held_from.is_some_and(|it| it < entry.span.end) {
                 until_ms = if is_young { ripe_ms } else { until_ms };
                 young_bytes = tree.bytes_from(entry.span.first).await?;
                 break;
@@ -140,8 +144,16 @@ impl Turn<'_> {
             }
             until_ms = until_ms.min(overdue_ms);
         }
-        self.memory.compactor.rest = Some((head.revision, settings, held_from, until_ms));
+        self.memory.compactor.rest = Some((head.revision, settings, self.holds(), until_ms));
         Ok(None)
+    }
+
+    /// A rest ends when these change. Jobs also leave their hold as time passes, so it counts in hours.
+    fn holds(&self) -> Holds {
+        const HOUR_MS: i64 = 3_600_000;
+        let settings = &self.facts.settings;
+        let jobs = settings.jobs.map(|it| (it.from, it.since_ms / HOUR_MS));
+        (settings.held_from, jobs)
     }
 
     async fn learn(&mut self, pass: &mut Pass, draft: &mut Draft) -> Result<(), Failure> {

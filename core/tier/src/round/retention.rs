@@ -17,11 +17,21 @@ pub struct Retention {
     pub bytes: Option<u64>,
 }
 
+/// The records that share groups with a delay have not finished, and that were not due for the whole retention yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct JobHold {
+    /// None has a lower offset.
+    pub from: Offset,
+    /// None has an earlier timestamp, in ms since 1970.
+    pub since_ms: i64,
+}
+
 /// A walk over a log from its oldest piece on.
 #[derive(Debug, Clone, Copy)]
 struct Scythe {
     retention: Retention,
     held_from: Option<Offset>,
+    jobs: Option<JobHold>,
     now_ms: i64,
     start: Offset,
     /// Of all pieces that it has not taken.
@@ -38,9 +48,29 @@ impl Retention {
     }
 }
 
+impl JobHold {
+    /// Whether a piece of a log with this end and this latest timestamp may have one of them.
+    #[must_use]
+    pub fn covers(self, end: Offset, newest_ms: i64) -> bool {
+        self.from < end && self.since_ms <= newest_ms
+    }
+
+    /// One that covers what either does.
+    #[must_use]
+    pub fn join(self, other: Self) -> Self {
+        Self {
+            from: self.from.min(other.from),
+            since_ms: self.since_ms.min(other.since_ms),
+        }
+    }
+}
+
 impl Scythe {
     fn would_take(&self, piece: Piece) -> bool {
-        let is_free = self.held_from.is_none_or(|it| piece.end <= it);
+        let is_free = self.held_from.is_none_or(|it| piece.end <= it)
+            && !self
+                .jobs
+                .is_some_and(|it| it.covers(piece.end, piece.newest_ms));
         piece.end <= self.start || (is_free && self.retention.takes(piece, self.bytes, self.now_ms))
     }
 
@@ -79,6 +109,7 @@ impl Turn<'_> {
         let mut scythe = Scythe {
             retention: self.facts.settings.retention,
             held_from: self.facts.settings.held_from,
+            jobs: self.facts.settings.jobs,
             now_ms: self.facts.wall_ms,
             start: head.start,
             bytes: (head.all.bytes).saturating_add(self.facts.local.waiting_bytes),

@@ -109,7 +109,7 @@ pub struct ShareMemberDescription {
 }
 
 /// How far a group has come in a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SharePosition {
     /// The first unfinished offset; `None` until the group has fetched.
     pub start_offset: Option<Offset>,
@@ -119,6 +119,8 @@ pub struct SharePosition {
     pub lag: Option<Result<i64, ErrorCode>>,
     /// Its waiting and lost records. The former are not in `lag`, even if they are due.
     pub summary: chronik_model::ShareSummary,
+    /// What a redrive can bring back without dead letters.
+    pub given_up: chronik_model::GivenUpSpans,
 }
 
 /// What a group wants from the state coordinator of one partition. It may leave when the group's records are committed.

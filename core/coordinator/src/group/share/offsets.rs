@@ -71,7 +71,7 @@ impl GroupCoordinator {
                 && waiting.waiter.0 <= number
                 && missing.remove(&partition)
             {
-                found.insert(partition, position);
+                found.insert(partition, position.clone());
                 if missing.is_empty() {
                     wake(&mut self.timers, group_id, now);
                 }

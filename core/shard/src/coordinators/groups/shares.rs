@@ -10,7 +10,9 @@ use bytes::Bytes;
 use chronik_coordinator::{GroupCoordinator, Intention, SharePosition, StateAction, StateOrder};
 use chronik_messages::{Asker, CallKind, OFFSETS_TOPIC, ShardCall};
 use chronik_model::batch::partition_for_group;
-use chronik_model::{ErrorCode, Form, LeaderEpoch, Now, Offset, ShareSummary, TopicPartition};
+use chronik_model::{
+    ErrorCode, Form, GivenUpSpans, LeaderEpoch, Now, Offset, ShareSummary, TopicPartition,
+};
 use chronik_protocol::calls;
 use chronik_share::state::{ShareKey, StateEpoch, StateOp, StateResponse, decode_progress};
 use chronik_storage::LogSlot;
@@ -45,6 +47,7 @@ pub(crate) struct Look {
     start_offset: Offset,
     finished: i64,
     summary: ShareSummary,
+    given_up: GivenUpSpans,
     leader_epoch: LeaderEpoch,
 }
 
@@ -180,6 +183,7 @@ impl Coordinators {
                 start_offset,
                 finished: state.finished,
                 summary,
+                given_up: state.supplement.extension.given_up.told(),
                 leader_epoch: state.leader_epoch,
             });
         }
@@ -188,6 +192,7 @@ impl Coordinators {
             leader_epoch: LeaderEpoch::NONE,
             lag: None,
             summary: ShareSummary::default(),
+            given_up: GivenUpSpans::default(),
         };
         self.tell_position(now, replicas, &answer.key, answer.token, position);
     }
@@ -250,6 +255,7 @@ impl Coordinators {
             leader_epoch: look.leader_epoch,
             lag: Some(ahead.map(|it| it.saturating_sub(look.finished).max(0))),
             summary: look.summary,
+            given_up: look.given_up.clone(),
         };
         self.tell_position(now, replicas, &look.key, look.number, position);
     }
