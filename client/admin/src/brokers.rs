@@ -8,6 +8,8 @@ use std::ops::Range;
 use chronik_client::{Client, ClientError, ClientResult, list_offset};
 use chronik_client_core::calls::{self, EARLIEST, LATEST, PartitionName, ReadLimit, Topic};
 use chronik_client_core::{Call, Target};
+use chronik_model::codec::field::Field;
+use chronik_model::gap::{GAPS_TAG, Gap};
 use chronik_model::{IntoBTree, LeaderEpoch, NodeId, PartitionIndex, TopicName};
 
 const PARTITIONS_PER_REQUEST: usize = 10_000;
@@ -23,6 +25,8 @@ pub(crate) type Logs = BTreeMap<PartitionName, Range<i64>>;
 #[derive(Debug, Default)]
 pub(crate) struct Brokers {
     silent: BTreeSet<NodeId>,
+    /// What leaders have told with their offsets.
+    gaps: BTreeMap<PartitionName, Vec<Gap>>,
 }
 
 /// All partitions of these topics.
@@ -63,6 +67,11 @@ impl Brokers {
             logs.insert(name.clone(), log);
         }
         logs
+    }
+
+    /// The gaps that a loss has left in a partition whose log was asked for.
+    pub(crate) fn gaps(&self, name: &PartitionName) -> &[Gap] {
+        self.gaps.get(name).map_or(&[], Vec::as_slice)
     }
 
     /// The largest timestamp in these partitions, in ms since 1970. `None` unless each tells one.
@@ -129,6 +138,10 @@ impl Brokers {
             };
             for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
                 let partition = (name.clone(), PartitionIndex(it.partition_index));
+                let tagged = it.unknown_tagged_fields.get(&GAPS_TAG);
+                if let Some(gaps) = tagged.and_then(|it| <Vec<Gap> as Field>::decode(it).ok()) {
+                    self.gaps.insert(partition.clone(), gaps);
+                }
                 found.insert(partition, (it.offset, it.timestamp));
             }
         }

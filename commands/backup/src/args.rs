@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use chronik_cli::transfer::OFFSET_GAP;
 use chronik_cli::transfer::selection::Selection;
 use chronik_client::{
     KeyValue, parse_ago_ms, parse_duration, parse_rate, parse_setting, parse_topic, parse_when,
 };
 use chronik_model::TopicName;
+use chronik_model::gap::OFFSET_GAP;
 use clap::{Args, Subcommand};
 
 /// Copy a cluster to a directory or object storage, and bring it back with its offsets.

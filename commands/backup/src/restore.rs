@@ -16,7 +16,9 @@ use chronik_cli::CommandError;
 use chronik_cli::report::{Report, count, size};
 use chronik_cli::transfer::cluster::Cluster;
 use chronik_cli::transfer::work::Work;
-use chronik_model::{PartitionIndex, TopicPartition, calendar};
+use chronik_client::ClientError;
+use chronik_model::gap::Gap;
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicPartition, calendar};
 use serde_json::json;
 
 use crate::args::RestoreOptions;
@@ -138,9 +140,10 @@ fn carry_out(
             },
             directory: topic.source.directory(index),
             source,
-            end: source.end.saturating_add(plan.options.skipped_offsets()),
+            end: source.end,
         }));
     }
+    leave_gaps(&mut fillings, plan.options.skipped_offsets(), cluster)?;
     notes.extend(groups::restore_settings(plan, cluster));
     Work::new(("restored", "groups"), None)
         .run(&plan.groups, &others, |cluster, it| commit(it, cluster))?;
@@ -155,6 +158,28 @@ fn carry_out(
     }
     notes.extend(rules::restore(plan, cluster)?);
     Ok(cluster.finish(ids)?)
+}
+
+/// Leaders leave the gaps when new records come. Where the feature version or the user's rights do not allow that, the
+/// restore writes them itself.
+fn leave_gaps(
+    fillings: &mut [Filling<'_>],
+    length: i64,
+    cluster: &mut Cluster,
+) -> Result<(), CommandError> {
+    if length > 0 && cluster.has_form(Gap::FORM)? {
+        let gap = |end: i64| Gap::planned(Offset(end), Offset(end.saturating_add(length)));
+        let gaps = Vec::from_iter(fillings.iter().map(|it| (it.partition, gap(it.end))));
+        let denied = Some(ErrorCode::ClusterAuthorizationFailed.code());
+        match cluster.plan_gaps(&gaps) {
+            Err(ClientError::Refused { code, .. }) if code == denied => {}
+            result => return Ok(result?),
+        }
+    }
+    for filling in fillings {
+        filling.end = filling.end.saturating_add(length);
+    }
+    Ok(())
 }
 
 /// Commits the offsets that a group lacks, and reads them back. Members may have joined since an earlier run did so.

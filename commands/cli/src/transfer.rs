@@ -25,7 +25,3 @@ pub fn connect(globals: &GlobalArgs) -> Result<Cluster, CommandError> {
         globals.request_timeout(),
     ))
 }
-
-/// The offsets that a failover and a restore leave unused in each partition. A partition takes a day for so many, at 10,000 records a
-/// second.
-pub const OFFSET_GAP: i32 = 1_000_000_000;

@@ -7,7 +7,8 @@
 
 use bytes::Bytes;
 use chronik_model::codec::NoneAs;
-use chronik_model::tier::ReturnStep;
+use chronik_model::gap::Gap;
+use chronik_model::tier::{Recovery, ReturnStep};
 use chronik_model::{BrokerEpoch, Form, Level, fields};
 
 use crate::codec::metadata::{self, OwnDialect};
@@ -105,6 +106,11 @@ impl ControllerRequest {
             && matches!(step, ReturnStep::Trim { .. })
         {
             return level.max(Form::Field("trim").level());
+        }
+        if let Self::Tier(TierRequest::Recover(Recovery::Gaps(_)) | TierRequest::Skipped { .. }) =
+            self
+        {
+            return level.max(Gap::FORM.level());
         }
         level
     }

@@ -3,6 +3,7 @@
 //! The rules are those of [`Heads::after`] and [`Catalogs::apply`].
 
 mod attached;
+mod gaps;
 mod leaving;
 pub(crate) mod mirrored;
 mod recovery;
@@ -11,12 +12,15 @@ pub(crate) mod switch;
 use bytes::Bytes;
 use chronik_model::codec::own;
 use chronik_model::config::broker_key;
+use chronik_model::gap::Gap;
 use chronik_model::rng::Rng;
 use chronik_model::tier::{
     Attach, CatalogChange, Catalogs, Commit, Head, HeadChange, Heads, Holding, Holdings, Leaving,
     Recovery, Refusal, ReturnStep,
 };
-use chronik_model::{ErrorCode, Form, Level, NodeId, Offset, TopicId, TopicPartition, fields};
+use chronik_model::{
+    ErrorCode, Form, LeaderEpoch, Level, NodeId, Offset, TopicId, TopicPartition, fields,
+};
 use imbl::OrdMap;
 
 pub use self::attached::{AttachRecord, Follow};
@@ -87,6 +91,15 @@ pub enum TierRequest {
         /// Who has what.
         holding: Holding,
     },
+    /// A leader has written the gap that was planned. Level 4.
+    Skipped {
+        /// The partition.
+        partition: TopicPartition,
+        /// That of the leader.
+        leader_epoch: LeaderEpoch,
+        /// Where it is in the log.
+        gap: Gap,
+    },
 }
 
 /// One change of what is kept for tiered storage. Level 1.
@@ -130,6 +143,13 @@ pub enum TierRecord {
         /// The reports.
         holdings: Holdings,
     },
+    /// All gaps of a partition, which need not exist yet. Level 4.
+    Gaps {
+        /// The partition.
+        partition: TopicPartition,
+        /// In the order of their offsets.
+        gaps: Vec<Gap>,
+    },
 }
 
 fields! { own:
@@ -143,6 +163,7 @@ fields! { own:
         6 => Holds { partition, since, holding },
         10 => Attach(attach),
         11 => Follow(follow),
+        12 => Skipped { partition, leader_epoch, gap },
     }
     enum TierRecord {
         0 => Heads { partition, heads },
@@ -154,6 +175,7 @@ fields! { own:
         6 => Leaving { topic_id, leaving },
         7 => Holdings { partition, holdings },
         10 => Attach(record),
+        11 => Gaps { partition, gaps },
     }
 }
 
@@ -166,6 +188,7 @@ pub(crate) struct Tiers {
     deleted: OrdMap<TopicId, Offset>,
     attached: attached::Attached,
     leavers: Leavers,
+    gaps: OrdMap<TopicPartition, Vec<Gap>>,
 }
 
 impl MetadataImage {
@@ -271,6 +294,9 @@ impl MetadataImage {
                 partition,
                 holdings,
             } => return self.replay_holdings(*partition, holdings, delta),
+            TierRecord::Gaps { partition, gaps } => {
+                return self.replay_gaps(*partition, gaps, delta);
+            }
             TierRecord::Attach(record) => return self.replay_attach(record, delta),
             TierRecord::Catalogs(catalogs) => self.tiers.catalogs = catalogs.clone(),
             TierRecord::Published(as_of) => self.tiers.publish(*as_of, delta),
@@ -305,6 +331,10 @@ impl Tiers {
                 topic_id: *topic_id,
                 at: Some(*at),
             });
+        let gaps = self.gaps.iter().map(|(partition, gaps)| TierRecord::Gaps {
+            partition: *partition,
+            gaps: gaps.clone(),
+        });
         // The heads come after the publication, which would change them.
         (catalogs.map(TierRecord::Catalogs).into_iter())
             .chain(published.map(TierRecord::Published))
@@ -312,6 +342,7 @@ impl Tiers {
             .chain(deleted)
             .chain(self.attached.records())
             .chain(self.leavers.records())
+            .chain(gaps)
     }
 
     /// The topic is deleted by the entry at `at`.
@@ -319,6 +350,7 @@ impl Tiers {
         self.leavers.forget(topic);
         self.attached.forget(topic, delta);
         for partition in topic.identities() {
+            self.gaps.remove(&partition);
             if self.heads.remove(&partition).is_some() {
                 self.deleted.insert(topic.id, at);
                 delta.heads_changed.remove(&partition);
@@ -484,6 +516,11 @@ fn records_of(
             }
             Ok(vec![TierRecord::Forgotten(partition)])
         }
+        TierRequest::Skipped {
+            partition,
+            leader_epoch,
+            gap,
+        } => gaps::written(image, partition, leader_epoch, gap).map(|it| vec![it]),
         TierRequest::Recover(_)
         | TierRequest::Attach(_)
         | TierRequest::Follow(_)

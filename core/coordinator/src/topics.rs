@@ -1,6 +1,6 @@
 //! What the coordinator may know of topics.
 
-use chronik_model::{ProducerId, TopicId};
+use chronik_model::{Offset, ProducerId, TopicId};
 
 /// One topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +26,14 @@ pub trait Topics {
     /// The version of the mirror with that name, if it follows a topic.
     fn mirror_version(&self, _name: &str) -> Option<i64> {
         None
+    }
+    /// Whether that topic still follows the source of a mirror, or is being promoted.
+    fn awaits_promotion(&self, _name: &str) -> bool {
+        false
+    }
+    /// The end of the gap in which an offset lies, or else that offset.
+    fn behind_gaps(&self, _topic: &str, _partition: i32, offset: Offset) -> Offset {
+        offset
     }
     /// Whether this cluster may have given out that producer id while it still counted from 0, as other clusters do.
     fn may_be_own_producer(&self, _id: ProducerId) -> bool {

@@ -9,9 +9,10 @@ use chronik_coordinator::{TopicInfo, Topics};
 use chronik_model::config::{
     BrokerConfig, Layers, ShareConfig, TopicConfig, TopicTiering, max_request_bytes,
 };
+use chronik_model::mirror::Phase;
 use chronik_model::rights::Operation::Describe;
 use chronik_model::{
-    BrokerEpoch, IntoBTree, NodeId, PartitionIndex, ProducerId, TopicId, TopicPartition,
+    BrokerEpoch, IntoBTree, NodeId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition,
 };
 use chronik_security::authorizer::{Authorizer, Resource};
 use imbl::OrdMap;
@@ -407,6 +408,25 @@ impl Topics for ViewTopics<'_> {
 
     fn mirror_version(&self, name: &str) -> Option<i64> {
         self.0.mirror_versions.get(name).copied()
+    }
+
+    fn awaits_promotion(&self, name: &str) -> bool {
+        let phase = self.0.image.topic_by_name(name).and_then(|it| it.phase());
+        matches!(phase, Some(Phase::Following | Phase::Sealed))
+    }
+
+    fn behind_gaps(&self, topic: &str, partition: i32, offset: Offset) -> Offset {
+        let Some(topic) = self.0.image.topic_by_name(topic) else {
+            return offset;
+        };
+        let gaps = self.0.image.written_gaps(TopicPartition {
+            topic_id: topic.id,
+            partition: PartitionIndex(partition),
+        });
+        gaps.iter().fold(offset, |at, gap| match gap.start <= at {
+            true => gap.end.max(at),
+            false => at,
+        })
     }
 
     fn may_be_own_producer(&self, id: ProducerId) -> bool {

@@ -13,6 +13,7 @@ pub mod codec;
 pub mod compression;
 pub mod config;
 pub mod error_code;
+pub mod gap;
 pub mod ids;
 pub mod level;
 pub mod mirror;

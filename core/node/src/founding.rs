@@ -3,7 +3,7 @@
 
 use chronik_controller::{ConsensusSnapshot, DirectoryId, Heritage, Losses};
 use chronik_messages::SnapshotId;
-use chronik_model::{LogId, NodeId};
+use chronik_model::{IntoBTree, LogId, NodeId};
 use chronik_storage::disk::{Disk, DiskError, replace_file};
 use chronik_storage::meta_properties::MetaProperties;
 use chronik_storage::recovery::{DirectoryShape, recover};
@@ -40,8 +40,9 @@ impl Rescue {
             .find(|log| log.log_id == LogId::METADATA);
         let metadata = metadata_log::load(disk, log, recovered.checkpoint.vote, false)?;
         let heritage = Heritage::of(&metadata.recovered)?;
-        let planned =
-            heritage.recover(NodeId(meta.node_id), DirectoryId(meta.directory_id), origin);
+        let ends = recovered.logs.iter().map(|it| (it.partition, it.log_end));
+        let (node_id, directory) = (NodeId(meta.node_id), DirectoryId(meta.directory_id));
+        let planned = heritage.recover(node_id, directory, &ends.into_btree(), origin);
         Ok(planned.map(|(snapshot, losses)| Self { snapshot, losses }))
     }
 

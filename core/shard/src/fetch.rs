@@ -178,7 +178,10 @@ impl Replicas {
         } else {
             high_watermark
         };
-        if gone || part.offset > end.max(log.log_start) {
+        let is_ahead = part.offset > end.max(log.log_start);
+        // New records will begin behind the offset of this consumer.
+        let awaits_gap = part.offset <= led.gap_end || led.has_mirror(LedMirror::is_opening);
+        if gone || (is_ahead && (is_follower || !awaits_gap)) {
             return Err(ErrorCode::OffsetOutOfRange);
         }
         if is_follower {

@@ -11,6 +11,7 @@ mod feeds;
 mod fetch;
 mod follower_reads;
 mod following;
+mod gap;
 mod gauges;
 mod handover;
 mod hold;

@@ -168,6 +168,7 @@ impl Shard {
                 self.lead(now, topic, state, log.slot, out);
                 self.see_successor(now.mono, log.slot, out);
                 self.replicas.note_restore(topic, log.slot);
+                self.replicas.note_gap(topic, log.slot);
                 self.replicas.note_mirror(now, topic, log.slot);
                 self.with_tiering(now, out, |it, cx| it.lead(log.slot, cx));
             }

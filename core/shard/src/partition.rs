@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use chronik_memory::InFlight;
 use chronik_messages::{Asker, PartitionAnswer, ProduceRun, Produced};
+use chronik_model::gap::Gap;
 use chronik_model::{
     ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicName, TopicPartition, mutant,
 };
@@ -48,6 +49,10 @@ pub(super) struct Partition {
     pub(super) traffic: Traffic,
     /// A restore is filling the log. Clients with old metadata are refused as by a follower.
     pub(super) is_restoring: bool,
+    /// No new record gets an offset below it, after a recovery or a restore.
+    pub(super) gap_end: Offset,
+    /// That gap, until the controller is told that it is written.
+    pub(super) unreported_gap: Option<Gap>,
     /// Set if the topic has or had a mirror, or is fenced.
     pub(super) mirror: Option<Box<LedMirror>>,
     /// The lease is over, and another replica may lead by now (rule L2).
@@ -92,6 +97,8 @@ impl Partition {
             beginnings: Beginnings::default(),
             traffic: Traffic::default(),
             is_restoring: false,
+            gap_end: Offset::ZERO,
+            unreported_gap: None,
             mirror: None,
             has_resigned: false,
             handover: None,
@@ -294,6 +301,7 @@ impl Shard {
     /// The high watermark has moved: answers the requests that waited for it.
     pub(super) fn show(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
         let replicas = &mut self.replicas;
+        replicas.report_gap(slot, out);
         let log_start = replicas.held_log(slot).log_start;
         let replica = &replicas.led(slot).replica;
         let high_watermark = replica.high_watermark();

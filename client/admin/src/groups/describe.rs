@@ -110,12 +110,13 @@ pub fn describe(client: &mut Client, name: &str) -> ClientResult<Group> {
         _ => positions(&group, &committed(client, name)?),
     };
     let leaders = leaders(client, &positions)?;
-    let logs = Brokers::default().logs_with_retries(client, &leaders);
+    let mut brokers = Brokers::default();
+    let logs = brokers.logs_with_retries(client, &leaders);
     let mut all = Vec::new();
     for (mut position, progress) in positions {
         match position.name().filter(|it| leaders.contains_key(it)) {
             Some(name) => {
-                let behind = progress.behind(logs.get(&name));
+                let behind = progress.behind(logs.get(&name), brokers.gaps(&name));
                 position.end = logs.get(&name).map(|it| it.end);
                 (position.lag, position.deleted_unread) = (behind.lag, behind.deleted_unread);
                 all.push(behind);

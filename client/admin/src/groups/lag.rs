@@ -77,7 +77,10 @@ pub fn lags(
             let has_logs = all.clone().all(|(name, _)| lookup.logs.contains_key(name));
             found.not_checked += usize::from(partitions.is_none() || !has_logs);
             if topic.is_none() || partitions.is_some_and(|it| !it.is_empty()) {
-                let sum = Behind::sum(all.map(|(name, it)| it.behind(lookup.logs.get(name))));
+                let sum =
+                    Behind::sum(all.map(|(name, it)| {
+                        it.behind(lookup.logs.get(name), lookup.brokers.gaps(name))
+                    }));
                 found.groups.push(GroupLag {
                     listed: listed.clone(),
                     lag: sum.lag,

@@ -2,6 +2,9 @@
 
 use std::ops::Range;
 
+use chronik_model::Offset;
+use chronik_model::gap::{Gap, without_gaps};
+
 use super::Stored;
 
 /// How far a group has come in one partition. The default is that of a group that has not begun there.
@@ -47,7 +50,7 @@ impl Progress {
     }
 
     /// `log` has the offsets of the partition, if its leader has told them.
-    pub(super) fn behind(self, log: Option<&Range<i64>>) -> Behind {
+    pub(super) fn behind(self, log: Option<&Range<i64>>, gaps: &[Gap]) -> Behind {
         let Some(log) = log else {
             return Behind::default();
         };
@@ -58,10 +61,11 @@ impl Progress {
                 deleted_unread: (log.start == 0).then_some(0),
             };
         };
-        let deleted = log.start.saturating_sub(next).max(0);
+        let up_to = |end: i64| without_gaps(gaps, Offset(next), end.saturating_sub(next));
+        let deleted = up_to(log.start).max(0);
         let (unread, expired) = match self.shared {
             Some(Shared { lag, expired }) => ((lag >= 0).then_some(lag), expired),
-            None => (Some(log.end.saturating_sub(next)), 0),
+            None => (Some(up_to(log.end)), 0),
         };
         Behind {
             lag: unread.map(|it| it.saturating_sub(deleted).max(0)),

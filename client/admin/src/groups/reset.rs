@@ -333,7 +333,9 @@ fn plan(
         let log = start.0..end.0;
         let share = place.ok().and_then(|place| shares.get(place));
         let unfinished = share.and_then(|(lag, stored)| {
-            let lag = Progress::of_share(*lag, stored).behind(Some(&log)).lag?;
+            let lag = Progress::of_share(*lag, stored)
+                .behind(Some(&log), &[])
+                .lag?;
             Some(lag.saturating_add_unsigned(stored.waiting))
         });
         let (again, skipped) = from.map(|it| counts(it, unfinished, &log, new)).unzip();

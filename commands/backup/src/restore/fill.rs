@@ -25,7 +25,7 @@ pub(super) struct Filling<'a> {
     /// Where its files lie in the backup.
     pub(super) directory: String,
     pub(super) source: &'a Partition,
-    /// Where new records begin. Readers may have the offsets of records that came after the snapshot.
+    /// Where the log is to end: that of the snapshot, or behind a gap.
     pub(super) end: i64,
 }
 

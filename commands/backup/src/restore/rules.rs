@@ -15,25 +15,17 @@ use crate::args::Rules;
 /// ACLs of one request, far below what an entry of the metadata log takes.
 const ACLS_AT_ONCE: usize = 1_000;
 
-/// Refuses a restore that would open a topic without the ACLs that it had, unless `--rules none` asks for that.
+/// Refuses a restore that would open a topic without the ACLs that it had, unless `--rules none` asks for that. A cluster
+/// without an authorizer is open as a whole, as its operator has chosen.
 pub(super) fn check(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<(), CommandError> {
     let of_topic = |topic: &Planned<'_>| {
         let all = plan.snapshot.acls.iter();
         Vec::from_iter(all.filter(|it| applies_to(it, &topic.source.name)))
     };
-    let mut topics = plan.topics.iter();
-    let protected = topics.find(|it| !of_topic(it).is_empty());
-    let Some(protected) = protected.filter(|_| plan.options.rules != Some(Rules::None)) else {
-        return Ok(());
-    };
-    if !cluster.has_authorizer()? {
-        return Err(CommandError::Usage(format!(
-            "ACLs protected topic {}, and this cluster has no authorizer, so everybody could use it. Set authorizer.class.name, or accept that with --rules none",
-            protected.source.name
-        )));
-    }
+    let is_protected = plan.topics.iter().any(|it| !of_topic(it).is_empty());
     // Another name has the ACLs of that name.
-    if plan.options.rename.is_some() || are_wanted(plan, cluster)? {
+    let is_chosen = plan.options.rules.is_some() || plan.options.rename.is_some();
+    if !is_protected || is_chosen || !cluster.has_authorizer()? || are_wanted(plan, cluster)? {
         return Ok(());
     }
     let present = cluster.acls()?.unwrap_or_default();

@@ -9,6 +9,7 @@ use chronik_mirror::aside;
 use chronik_mirror::coordinator::{Kind, Order, Outcome, Promotion};
 use chronik_mirror::document::{Source, matches};
 use chronik_model::IntoBTree;
+use chronik_model::gap::OFFSET_GAP;
 use chronik_protocol::own::mirror::{
     DescribedTopic, MirrorChange, MirrorRequest, Phase, TopicChange,
 };
@@ -20,7 +21,6 @@ use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Failed, Usage};
 use crate::error::CommandResult;
 use crate::output::{Output, prefixed};
-use crate::transfer::OFFSET_GAP;
 use crate::transfer::schema_ids::leave_gap_behind_copy;
 
 /// Arguments of `mirror promote`.

@@ -53,6 +53,16 @@ impl Stored {
         }
     }
 
+    /// The highest offset that any group has committed in each partition.
+    pub(super) fn highest(&self) -> ByPartition<i64> {
+        let mut highest = ByPartition::new();
+        for (key, it) in self.groups.values().flatten() {
+            let known = highest.entry(key.clone()).or_insert(0);
+            *known = it.offset.0.max(*known);
+        }
+        highest
+    }
+
     /// Commits the offsets that the cluster's groups lack, or that they have in `replaced` logs, cut to `ends`. Returns how many
     /// groups got some, and a note for each group that was left alone.
     pub(super) fn restore(

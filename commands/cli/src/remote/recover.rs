@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 use chronik_client::{LATEST, LogMark, Retry, plain};
+use chronik_model::gap::{Gap, OFFSET_GAP};
 use chronik_model::tier::{Catalogs, Recovery};
-use chronik_model::{TopicName, calendar};
+use chronik_model::{Offset, TopicName, TopicPartition, calendar};
 use chronik_tier::catalog::Catalog;
 use chronik_tier::name;
 use clap::Args;
@@ -18,7 +19,7 @@ use super::groups::{self, ByPartition};
 use super::plan::{Plan, check_not_foreign};
 use super::schemas::leave_gap;
 use super::sending::{attach_again, send_records, send_topics};
-use super::{Tiered, holes, nodes, verify};
+use super::{Tiered, holes, nodes, partition_of, verify};
 use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Failed, Usage};
 use crate::error::CommandResult;
@@ -27,6 +28,9 @@ use crate::transfer::cluster::Cluster;
 
 /// Time for the cluster's own first catalog.
 const FENCE_TIME: Duration = Duration::from_secs(120);
+
+/// A gap follows the offsets of groups so far beyond the bucket.
+const MAX_LOST_OFFSETS: i64 = 1 << 36;
 
 /// What a cluster that comes back from its bucket is told.
 const NOT_IN_A_BUCKET: &str = "a bucket has no users, tokens, secret settings, settings of single brokers, mirrors or open transactions: set up again what you had. It has no offsets of share groups: reset them before members start";
@@ -48,6 +52,9 @@ pub struct RecoverArgs {
     /// Take the bucket of another cluster, although this one has topics of its own. That stops the other one's uploads.
     #[arg(long)]
     take_over: bool,
+    /// Leave so many offsets of each partition unused, so that an offset of a lost record names no new one.
+    #[arg(long, default_value_t = OFFSET_GAP, value_name = "OFFSETS", value_parser = clap::value_parser!(i32).range(0..=1 << 30))]
+    skip: i32,
 }
 
 pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> CommandResult {
@@ -74,17 +81,13 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> CommandResult {
     if args.dry_run {
         return Ok(describe(&catalog, &plan, notes, true).into());
     }
-    if let Some(first) = losses.first().filter(|_| !args.accept_data_loss) {
-        return Err(Usage(format!(
-            "records would be lost in {}, such as {}. See all with --dry-run, and go on with --accept-data-loss",
-            count(losses.len(), "place"),
-            plain(first)
-        )));
-    }
+    check_losses(&losses, args.accept_data_loss)?;
+    let gaps = gaps(&mut cluster, &plan, &stored, args.skip)?;
     cluster.recover(Recovery::Begin, "begin the recovery")?;
     let mut finish = || {
         send_records(&mut cluster, &catalog)?;
         notes.extend(leave_gap(&bucket, &catalog, &mut cluster)?);
+        cluster.plan_gaps(&gaps)?;
         send_topics(&mut cluster, &mut plan)?;
         notes.extend(attach_again(&mut cluster, &mut plan)?);
         let ends = ends(&mut cluster, &plan)?;
@@ -106,6 +109,57 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> CommandResult {
         .notes
         .extend(nodes::await_admission(&mut cluster, catalog.number)?);
     Ok(report.into())
+}
+
+fn check_losses(losses: &[String], is_accepted: bool) -> Result<(), CommandError> {
+    losses.first().filter(|_| !is_accepted).map_or(Ok(()), |first| {
+        Err(Usage(format!(
+            "records would be lost in {}, such as {}. See all with --dry-run, and go on with --accept-data-loss",
+            count(losses.len(), "place"),
+            plain(first)
+        )))
+    })
+}
+
+/// The gaps of the partitions that begin anew. Each reaches `skip` beyond all offsets that it is known to have had.
+fn gaps(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    stored: &groups::Stored,
+    skip: i32,
+) -> Result<Vec<(TopicPartition, Gap)>, CommandError> {
+    let (mut gaps, committed) = (Vec::new(), stored.highest());
+    let present = cluster.topics()?;
+    for (topic, _) in plan.topics.iter().filter(|_| skip > 0) {
+        let own = present.iter().find(|it| topic.is(it.id));
+        let (known, has_objects) = (own.map_or(0, |it| it.partitions.len()), is_tiered(topic));
+        let id = own.map_or_else(|| topic.recovered_id(), |it| it.id);
+        for (index, (_, head)) in (0..).zip(&topic.partitions) {
+            let (partition, name) = (partition_of(id, index), (topic.name.clone(), index));
+            let mut reached = committed.get(&name).copied().unwrap_or(0);
+            if plan.replaced.contains(&name) {
+                let name = TopicName::new(&topic.name).expect("a catalog has valid names");
+                reached = reached.max(cluster.mark((&name, index), LogMark::uncommitted(LATEST))?);
+            } else if usize::try_from(index).is_ok_and(|it| it < known)
+                && !plan.cut.contains(&partition)
+            {
+                continue;
+            }
+            let uploaded = head.map_or(Offset::ZERO, |it| it.end());
+            let start = if has_objects { uploaded } else { Offset::ZERO };
+            // A client can commit any number.
+            let reached = reached
+                .min(uploaded.0.saturating_add(MAX_LOST_OFFSETS))
+                .max(uploaded.0);
+            let end = Offset(reached.saturating_add(skip.into()));
+            gaps.push((partition, Gap::planned(start, end)));
+        }
+    }
+    if !gaps.is_empty() && !cluster.has_form(Gap::FORM)? {
+        let why = "below feature version 4, new records would get the offsets of lost ones. Run `chronik cluster upgrade --finalize` first, or accept that with --skip 0";
+        return Err(Usage(why.to_owned()));
+    }
+    Ok(gaps)
 }
 
 fn owns(catalogs: &Catalogs, catalog: &Catalog) -> bool {

@@ -118,7 +118,10 @@ mod tests {
                 let (first, all, replaced) = match step {
                     Recovery::Topic(it) => (0, it.partitions, 0),
                     Recovery::Partitions(it) => (it.first.0, it.partitions, it.replaced.len()),
-                    Recovery::Begin | Recovery::Records(_) | Recovery::Finish { .. } => panic!(),
+                    Recovery::Begin
+                    | Recovery::Records(_)
+                    | Recovery::Gaps(_)
+                    | Recovery::Finish { .. } => panic!(),
                 };
                 (first, all.iter().filter_map(|it| it.1).count(), replaced)
             });

@@ -3,10 +3,12 @@
 //! Such a generation begins with a snapshot behind the end of the log. Every other member starts from that snapshot or a later
 //! one, so none sees the entries before it, which name other voters.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_model::gap::{Gap, OFFSET_GAP};
 use chronik_model::schema_ids::FLOOR_KEY;
-use chronik_model::{LeaderEpoch, NodeId, ProducerId};
+use chronik_model::{LeaderEpoch, NodeId, Offset, ProducerId, TopicPartition};
 
 use super::{Member, Members, Roles};
 use crate::RecoveryError;
@@ -43,6 +45,8 @@ pub struct Losses {
     pub behind: Vec<String>,
     /// Partitions of which it has no replica. They begin empty.
     pub lost: Vec<String>,
+    /// Whether new records get the offsets of lost ones, as the feature version has no gaps.
+    pub reuses_offsets: bool,
 }
 
 impl Heritage {
@@ -93,7 +97,7 @@ impl Heritage {
         Some(self.begin(Members::first(origin, vec![own.voting(true)])))
     }
 
-    /// Makes a survivor the only voter, and its logs the truth. `origin` is a random number.
+    /// Makes a survivor the only voter, and its logs, which have these `ends`, the truth. `origin` is a random number.
     ///
     /// # Errors
     /// Why this directory can not carry the cluster on, for the operator.
@@ -101,6 +105,7 @@ impl Heritage {
         mut self,
         node_id: NodeId,
         directory: DirectoryId,
+        ends: &BTreeMap<TopicPartition, Offset>,
         origin: u64,
     ) -> Result<(ConsensusSnapshot, Losses), &'static str> {
         let members = self.image.members().cloned();
@@ -149,7 +154,27 @@ impl Heritage {
                 .saturating_add(PRODUCER_ID_LEAP),
         );
         self.leave_schema_gap(origin);
+        losses.reuses_offsets = self.image.level() < Gap::FORM.level();
+        if !losses.reuses_offsets {
+            self.leave_offset_gaps(ends);
+        }
         Ok((self.begin(members), losses))
+    }
+
+    /// The lost majority may have gone on in any partition. A copy has the offsets of its source.
+    fn leave_offset_gaps(&mut self, ends: &BTreeMap<TopicPartition, Offset>) {
+        let image = &mut self.image;
+        let own = image.topics().filter(|it| {
+            let is_copy =
+                it.is_mirrored() || it.is_restoring() || image.attachment(it.id).is_some();
+            !is_copy && !it.name.is_internal()
+        });
+        let partitions = Vec::from_iter(own.flat_map(|it| it.identities()));
+        for partition in partitions {
+            let uploaded = image.heads(partition).map(|it| it.committed.end());
+            let end = ends.get(&partition).copied().max(uploaded);
+            image.leave_gap(partition, end.unwrap_or_default(), OFFSET_GAP);
+        }
     }
 
     /// The lost majority may have registered schemas, even the first. `origin` keeps two recoveries of one directory apart.

@@ -320,7 +320,12 @@ impl Changes<'_> {
         }
         let partitions = topic.identities();
         self.begin_to_follow(topic_id, source_id);
-        partitions.for_each(|it| self.next_epoch(it));
+        for partition in partitions {
+            self.next_epoch(partition);
+            if let Some(record) = self.draft.image().without_gaps(partition) {
+                self.draft.add(record);
+            }
+        }
         Ok(())
     }
 

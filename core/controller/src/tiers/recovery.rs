@@ -49,6 +49,7 @@ pub(super) fn decide(context: &Context<'_>, rng: &mut Rng, step: &Recovery, at: 
                 .chain(leap)
                 .collect())
         }
+        Recovery::Gaps(gaps) => super::gaps::plan(context.image, gaps),
         // The answer to this step was lost.
         Recovery::Finish { number, token, .. }
             if !catalogs.is_stopped && catalogs.published == Some((*number, *token)) =>
@@ -235,6 +236,9 @@ fn take_head(
         let end = Offset::ZERO;
         let cut = LogCut { leader_epoch, end };
         draft.add(MetadataRecord::Mirror(MirrorRecord::Cut { partition, cut }));
+        if let Some(record) = super::gaps::behind_bucket(draft.image(), partition, head.end()) {
+            draft.add(record);
+        }
     } else if let Some(known) = draft.image().heads(partition) {
         // Replicas have deleted what is below the start that they know.
         head.start = head.start.max(known.committed.start);

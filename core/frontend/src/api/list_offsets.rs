@@ -7,10 +7,16 @@
 //! - A special timestamp that the version does not have is UNSUPPORTED_VERSION; a partition that is
 //!   named twice is INVALID_REQUEST in all places.
 //! - A node that asks for the lag of a share group needs ClusterAction, and no right on the topic.
+//! - From v6 on, a tagged field has the gaps that a loss has left in a partition, so that commands count them as no lag.
 
+use std::sync::Arc;
+
+use chronik_controller::MetadataImage;
 use chronik_messages::{PartitionAnswer, PartitionOp};
+use chronik_model::codec::field::Field;
+use chronik_model::gap::GAPS_TAG;
 use chronik_model::rights::Operation::{ClusterAction, Describe};
-use chronik_model::{ErrorCode, LeaderEpoch, Offset};
+use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 use chronik_protocol::calls::SHARE_CLIENT_ID;
 use chronik_protocol::messages::list_offsets_request::ListOffsetsPartition;
 use chronik_protocol::messages::list_offsets_response::{
@@ -26,6 +32,8 @@ use super::{Context, HandlerError, Outcome, Request};
 /// Read uncommitted and read committed.
 const ISOLATION_LEVELS: [i8; 2] = [0, READ_COMMITTED];
 const READ_COMMITTED: i8 = 1;
+/// The first version with tagged fields.
+const TAGS_VERSION: i16 = 6;
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -54,10 +62,11 @@ pub(super) fn handle(
     let is_node =
         request.client_id == Some(SHARE_CLIENT_ID) && context.has(ClusterAction, Resource::CLUSTER);
     let wanted = ((!is_node).then_some(Describe), wanted.collect());
+    let image = Arc::clone(&context.view.image);
     ask(context, wanted, op, pick, move |answers| {
         let topics = answers
             .into_iter()
-            .map(|topic| topic_response(topic, reply.version));
+            .map(|topic| topic_response(&image, topic, reply.version));
         reply.encode(&ListOffsetsResponse::default().with_topics(topics.collect()))
     })
 }
@@ -116,11 +125,27 @@ fn pick(answer: PartitionAnswer) -> Option<Found> {
     }
 }
 
-fn topic_response(topic: ByTopic<Answered<Found>>, version: i16) -> ListOffsetsTopicResponse {
-    let partitions = topic
-        .partitions
-        .into_iter()
-        .map(|(index, answer)| partition_response(index, answer, version));
+fn topic_response(
+    image: &MetadataImage,
+    topic: ByTopic<Answered<Found>>,
+    version: i16,
+) -> ListOffsetsTopicResponse {
+    let topic_id = image.topic_by_name(topic.name.as_str()).map(|it| it.id);
+    let partitions = topic.partitions.into_iter().map(|(index, answer)| {
+        let partition = PartitionIndex(index);
+        let told = topic_id.filter(|_| answer.is_ok() && version >= TAGS_VERSION);
+        let gaps = told.map(|topic_id| {
+            image.written_gaps(TopicPartition {
+                topic_id,
+                partition,
+            })
+        });
+        let mut response = partition_response(index, answer, version);
+        if let Some(gaps) = gaps.filter(|it| !it.is_empty()) {
+            (response.unknown_tagged_fields).insert(GAPS_TAG, Field::encode(&gaps));
+        }
+        response
+    });
     ListOffsetsTopicResponse::default()
         .with_name(topic.name)
         .with_partitions(partitions.collect())

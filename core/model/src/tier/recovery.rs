@@ -5,7 +5,8 @@ use bytes::Bytes;
 use super::{CatalogToken, Head};
 use crate::codec::own;
 use crate::config::TopicTiering;
-use crate::{IntoBTree, LeaderEpoch, PartitionIndex, TopicId, TopicName, fields};
+use crate::gap::Gap;
+use crate::{IntoBTree, LeaderEpoch, PartitionIndex, TopicId, TopicName, TopicPartition, fields};
 
 /// A topic in a catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +43,8 @@ pub enum Recovery {
     Begin,
     /// Takes the records of a catalog: settings, ACLs and quotas.
     Records(Vec<Bytes>),
+    /// Plans gaps, also for partitions that are about to be created. A restore takes this step too, so it needs no stop.
+    Gaps(Vec<(TopicPartition, Gap)>),
     /// Creates a topic with its [id](CatalogTopic::recovered_id) and heads, or gives them to the topic that has this id, with the settings if it is tiered.
     /// Its leader epochs rise above those of the catalog. The caller has made sure that each log continues its head.
     Topic(CatalogTopic),
@@ -91,5 +94,6 @@ fields! { own:
         2 => Topic(topic),
         3 => Finish { number, token, newest_number, deleted },
         10 => Partitions(partitions),
+        11 => Gaps(gaps),
     }
 }

@@ -5,11 +5,9 @@
 //!                   cutover point
 //! ```
 
-use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec, ControlKind, Marker};
-use chronik_model::mirror::CutoverPoint;
+use chronik_model::batch::{ControlKind, Marker};
 use chronik_model::{Now, Offset, ProducerEpoch, mutant};
 use chronik_storage::LogSlot;
-use chronik_storage::store::LogAppend;
 
 use crate::following::epoch_end;
 use crate::replicas::Replicas;
@@ -30,30 +28,13 @@ impl Replicas {
         let own_ids_end = self.view().image.low_producer_ids_end();
         self.store.note_foreign(slot, end, own_ids_end);
         self.store.end_run();
-        self.skip_offsets(slot, seam);
+        if seam.skip > 0 && !mutant!(SkipIgnored) {
+            self.skip_to(slot, seam.end + i64::from(seam.skip));
+        }
         if !mutant!(OpenedWithoutAborts) {
             self.abort_transactions_before(now, slot, end);
         }
         self.store.end_run();
-    }
-
-    /// Covers the skipped offsets with an empty batch, such as compaction leaves. Consumers step over it.
-    fn skip_offsets(&mut self, slot: LogSlot, seam: CutoverPoint) {
-        let lacking = (seam.end + i64::from(seam.skip)).since(self.held_log(slot).log_end);
-        if seam.skip <= 0 || lacking <= 0 || mutant!(SkipIgnored) {
-            return;
-        }
-        let mut builder = BatchBuilder::new(BatchSpec::default());
-        let extended = builder.extend_to(Offset(lacking.min(i64::from(i32::MAX)) - 1));
-        let batch = extended.and_then(|()| builder.finish());
-        let batch = batch.expect("the offsets fit into one batch");
-        let append = LogAppend {
-            header: &BatchHeader::parse(&batch).expect("it was just built"),
-            batch: &batch,
-            leader_epoch: self.led(slot).replica.leader_epoch(),
-            append_time_ms: None,
-        };
-        self.store.append(slot, &append);
     }
 
     /// No coordinator of this cluster knows the transactions that began below `end`.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use chronik_metrics::{GroupLag, GroupOffset, GroupSample, GroupStats, Reach};
+use chronik_model::gap::without_gaps;
 use chronik_model::{IntoBTree, Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_node::{
     ClusterView, CommittedOffset, GroupCursor, GroupStatus, Shard, ShareCursor, ShareStatus,
@@ -83,10 +84,10 @@ impl Groups {
 impl Logs<'_> {
     fn sample(&self, group: GroupStatus, uncommitted: &BTreeSet<TopicPartition>) -> GroupSample {
         let offsets = group.offsets.into_iter().filter_map(|committed| {
+            let position = (partition_of(self.view, &committed)?, committed.offset);
+            let ahead = self.ahead.get(&position);
             Some(GroupOffset {
-                lag: (self.ahead)
-                    .get(&(partition_of(self.view, &committed)?, committed.offset))
-                    .map(|it| self.lag(it.records, it.since_ms)),
+                lag: ahead.map(|it| self.lag(self.records(position, it.records), it.since_ms)),
                 share: None,
                 topic: committed.topic,
                 partition: committed.partition,
@@ -175,14 +176,21 @@ impl Logs<'_> {
 
     /// Its time counts from when the first unfinished record, or the next waiting one, became due.
     fn share_lag(&self, share: &ShareStatus, delay_ms: Option<i64>) -> Option<GroupLag> {
-        let ahead = (self.ahead).get(&(share.partition, share.summary.first_unfinished))?;
-        let records = ahead.records.saturating_sub(share.finished);
+        let position = (share.partition, share.summary.first_unfinished);
+        let ahead = self.ahead.get(&position)?;
+        let records = self.records(position, ahead.records.saturating_sub(share.finished));
         let written_ms = ahead.since_ms.filter(|_| records > 0);
         let since_ms = written_ms.map(|it| it.saturating_add(delay_ms.unwrap_or(0)));
         Some(match share.summary.due_since_ms(delay_ms, self.now_ms) {
             Some(due_ms) => self.lag(records.max(1), Some(since_ms.unwrap_or(due_ms).min(due_ms))),
             None => self.lag(records, since_ms),
         })
+    }
+
+    /// How many of so many offsets from a position on are in no gap.
+    fn records(&self, (partition, from): Position, offsets: u64) -> u64 {
+        let gaps = self.view.image.written_gaps(partition);
+        without_gaps(&gaps, from, offsets.cast_signed()).cast_unsigned()
     }
 
     fn lag(&self, records: u64, since_ms: Option<i64>) -> GroupLag {

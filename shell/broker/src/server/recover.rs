@@ -45,37 +45,15 @@ fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
     // The next start sets space aside again.
     directory.release_spare(&config.data_dir);
     let rescue = directory.plan_rescue()?.map_err(refused)?;
-    let Losses {
-        generation,
-        nodes,
-        in_sync,
-        behind,
-        lost,
-    } = rescue.losses();
-    if nodes.is_empty() {
+    let losses = rescue.losses();
+    if losses.nodes.is_empty() {
         return Err(refused(
             "its node is the only member, and needs no majority. Start it as it is",
         ));
     }
-    let nodes = nodes
-        .iter()
-        .map(|node| node.0.to_string())
-        .collect::<Vec<_>>()
-        .join(" ");
-    say(&format!(
-        "Node {node_id} becomes the only voter. The data of these nodes is given up: {nodes}.\n\
-         Whatever the cluster did after node {node_id} last heard of it is lost: records, topics, settings and committed offsets.\n\
-         Partitions that were in sync then: {in_sync}"
-    ));
-    for (partitions, what) in [
-        (behind, "were behind, and lose their newest records"),
-        (lost, "have no replica here, and begin empty"),
-    ] {
-        say(&format!("Partitions that {what}: {}", partitions.len()));
-        for partition in partitions {
-            say(&format!("  {partition}"));
-        }
-    }
+    let nodes = Vec::from_iter(losses.nodes.iter().map(|node| node.0.to_string())).join(" ");
+    let generation = losses.generation;
+    list(losses, node_id, &nodes);
     if !is_accepted {
         let message = "Nothing was changed. If more than half of the voters can run again, start them instead. Otherwise stop all other nodes, and repeat this with --accept-data-loss.";
         return Err(Failure::new(Failure::RUNTIME, message));
@@ -93,6 +71,34 @@ fn recover(mut config: ServerConfig, is_accepted: bool) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+fn list(losses: &Losses, node_id: i32, nodes: &str) {
+    let Losses {
+        in_sync,
+        behind,
+        lost,
+        ..
+    } = losses;
+    say(&format!(
+        "Node {node_id} becomes the only voter. The data of these nodes is given up: {nodes}.\n\
+         Whatever the cluster did after node {node_id} last heard of it is lost: records, topics, settings and committed offsets.\n\
+         Partitions that were in sync then: {in_sync}"
+    ));
+    for (partitions, what) in [
+        (behind, "were behind, and lose their newest records"),
+        (lost, "have no replica here, and begin empty"),
+    ] {
+        say(&format!("Partitions that {what}: {}", partitions.len()));
+        for partition in partitions {
+            say(&format!("  {partition}"));
+        }
+    }
+    if losses.reuses_offsets {
+        say(
+            "Below feature version 4, new records get the offsets of lost ones. Reset applications that keep offsets outside of Kafka.",
+        );
+    }
 }
 
 /// The id of the user whose data directory this is.

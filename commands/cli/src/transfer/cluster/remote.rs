@@ -1,9 +1,10 @@
 //! The commands' side of the API Remote.
 
 use chronik_admin::topics::{Log, logs};
-use chronik_client::{ClientError, ClientResult, Target, Topic};
-use chronik_model::TopicPartition;
+use chronik_client::{ClientError, ClientResult, Target, Topic, calls};
+use chronik_model::gap::Gap;
 use chronik_model::tier::{Attach, Heads, Recovery};
+use chronik_model::{Form, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::remote::{Field, RemoteRequest, RemoteResponse};
@@ -11,7 +12,25 @@ use chronik_protocol::own::remote::{Field, RemoteRequest, RemoteResponse};
 use super::Cluster;
 use crate::tiers::RemoteNodes;
 
+/// Gaps of one step, so that it fits into an entry of the metadata log.
+const GAPS_AT_ONCE: usize = 1_000;
+
 impl Cluster {
+    /// Whether the cluster's feature version has this form.
+    pub fn has_form(&mut self, form: Form<'_>) -> ClientResult<bool> {
+        let call = calls::feature_level();
+        let level = self.with_retries(None, |it| it.client.call(Target::Any, &call))?;
+        Ok(level >= Some(form.level()))
+    }
+
+    /// Has leaders leave these gaps before their first new records. That needs Alter on the cluster.
+    pub fn plan_gaps(&mut self, gaps: &[(TopicPartition, Gap)]) -> ClientResult<()> {
+        let mut steps = gaps
+            .chunks(GAPS_AT_ONCE)
+            .map(|it| Recovery::Gaps(it.to_vec()));
+        steps.try_for_each(|step| self.recover(step, "leave a gap in the offsets"))
+    }
+
     /// The catalogs and heads in the metadata of one broker.
     pub(crate) fn tiers(&mut self) -> ClientResult<RemoteResponse> {
         self.ask_remote(&RemoteRequest::Describe, "describe tiered storage")

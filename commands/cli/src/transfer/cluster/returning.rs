@@ -35,9 +35,7 @@ impl Cluster {
 
     /// Whether the cluster's level has [`ReturnStep::Trim`]. An older node would close the connection.
     pub(crate) fn takes_trims(&mut self) -> ClientResult<bool> {
-        let call = calls::feature_level();
-        let level = self.with_retries(None, |it| it.client.call(Target::Any, &call))?;
-        Ok(level >= Some(Form::Field("trim").level()))
+        self.has_form(Form::Field("trim"))
     }
 
     /// `None` if the node does not tell.

@@ -109,8 +109,6 @@ impl Cluster {
 
     /// Whether [`Self::set_share_state`] brings waiting and cancelled records and the ends of back-offs.
     pub fn takes_share_progress(&mut self) -> ClientResult<bool> {
-        let call = calls::feature_level();
-        let level = self.with_retries(None, |it| it.client.call(Target::Any, &call))?;
-        Ok(level >= Some(Form::Tag(91, 10_001).level()))
+        self.has_form(Form::Tag(91, 10_001))
     }
 }

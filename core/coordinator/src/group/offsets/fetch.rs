@@ -67,15 +67,21 @@ impl Groups {
             if unstable {
                 return no_offset(partition, ErrorCode::UnstableOffsetCommit);
             }
-            match kept.get(&partition) {
-                Some(value) => FetchedOffset {
-                    partition,
-                    offset: value.offset,
-                    leader_epoch: value.leader_epoch,
-                    metadata: value.metadata.to_string(),
-                    error: ErrorCode::None,
+            let Some(value) = kept.get(&partition) else {
+                return no_offset(partition, ErrorCode::None);
+            };
+            // Every tool takes the distance to the end of the log for the lag. The committed epoch has ended before the gap.
+            let offset = topics.behind_gaps(topic, partition, value.offset);
+            FetchedOffset {
+                partition,
+                offset,
+                leader_epoch: if offset == value.offset {
+                    value.leader_epoch
+                } else {
+                    -1
                 },
-                None => no_offset(partition, ErrorCode::None),
+                metadata: value.metadata.to_string(),
+                error: ErrorCode::None,
             }
         };
         FetchedTopic {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use chronik_coordinator::{GroupCoordinator, Intention, SharePosition, StateAction, StateOrder};
 use chronik_messages::{Asker, CallKind, OFFSETS_TOPIC, ShardCall};
 use chronik_model::batch::partition_for_group;
+use chronik_model::gap::without_gaps;
 use chronik_model::{
     ErrorCode, Form, GivenUpSpans, LeaderEpoch, Now, Offset, ShareSummary, TopicPartition,
 };
@@ -250,10 +251,12 @@ impl Coordinators {
         end: Result<Offset, ErrorCode>,
     ) {
         let ahead = end.map(|end| end.0.saturating_sub(look.start_offset.0));
+        let gaps = replicas.view().image.written_gaps(look.key.partition);
+        let ahead = ahead.map(|it| it.saturating_sub(look.finished).max(0));
         let position = SharePosition {
             start_offset: Some(look.start_offset),
             leader_epoch: look.leader_epoch,
-            lag: Some(ahead.map(|it| it.saturating_sub(look.finished).max(0))),
+            lag: Some(ahead.map(|it| without_gaps(&gaps, look.summary.first_unfinished, it))),
             summary: look.summary,
             given_up: look.given_up.clone(),
         };

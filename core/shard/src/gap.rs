@@ -1,0 +1,81 @@
+//! How a leader leaves the [gap](chronik_model::gap) that a recovery or a restore has planned.
+
+use chronik_controller::{ControllerRequest, TierRequest, TopicImage};
+use chronik_messages::{Asker, Message, QuorumInput};
+use chronik_model::Offset;
+use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
+use chronik_model::gap::Gap;
+use chronik_storage::LogSlot;
+use chronik_storage::store::LogAppend;
+
+use crate::ShardOutputs;
+use crate::replicas::Replicas;
+
+/// Most offsets of one batch without records.
+const BATCH_OFFSETS: i64 = i32::MAX as i64;
+/// Most such batches in a row. Each takes a segment, and a log that is further behind gets the rest with its next record.
+const MAX_BATCHES: usize = 64;
+
+impl Replicas {
+    /// Tells a partition that this node leads of its newest gap. The registry appends at the end that it knows, and has a gap
+    /// in its ids instead.
+    pub(super) fn note_gap(&mut self, topic: &TopicImage, slot: LogSlot) {
+        let (view, partition) = (self.view(), self.led(slot).partition);
+        let gap = view.image.last_gap(partition);
+        let gap = gap.filter(|_| topic.name.as_str() != view.registry_topic());
+        let led = self.led_mut(slot);
+        let end = gap.map_or(Offset::ZERO, |it| it.end);
+        let known = led.unreported_gap.filter(|it| it.end == end);
+        led.unreported_gap = gap
+            .filter(|it| !it.is_written)
+            .map(|it| known.unwrap_or(it));
+        led.gap_end = end;
+    }
+
+    /// The first new record is about to be appended.
+    #[cold]
+    pub(crate) fn write_gap(&mut self, slot: LogSlot) {
+        let (start, end) = (self.held_log(slot).log_end, self.led(slot).gap_end);
+        self.led_mut(slot).unreported_gap = Some(Gap::planned(start, end));
+        self.store.end_run();
+        self.skip_to(slot, end);
+        self.store.end_run();
+    }
+
+    /// Covers the offsets up to `end` with empty batches, such as compaction leaves. Consumers step over them.
+    pub(crate) fn skip_to(&mut self, slot: LogSlot, end: Offset) {
+        for _ in 0..MAX_BATCHES {
+            let lacking = end.since(self.held_log(slot).log_end);
+            if lacking <= 0 {
+                return;
+            }
+            let mut builder = BatchBuilder::new(BatchSpec::default());
+            let extended = builder.extend_to(Offset(lacking.min(BATCH_OFFSETS) - 1));
+            let batch = extended.and_then(|()| builder.finish());
+            let batch = batch.expect("the offsets fit into one batch");
+            let append = LogAppend {
+                header: &BatchHeader::parse(&batch).expect("it was just built"),
+                batch: &batch,
+                leader_epoch: self.led(slot).replica.leader_epoch(),
+                append_time_ms: None,
+            };
+            self.store.append(slot, &append);
+        }
+    }
+
+    /// Tells the controller of a gap that is committed, so that no lag counts it. If that is lost, the next leader does.
+    #[inline]
+    pub(super) fn report_gap(&mut self, slot: LogSlot, out: &mut ShardOutputs) {
+        let led = self.led_mut(slot);
+        let committed = led.replica.high_watermark();
+        if let Some(gap) = led.unreported_gap.take_if(|it| it.end <= committed) {
+            let request = ControllerRequest::Tier(TierRequest::Skipped {
+                partition: led.partition,
+                leader_epoch: led.replica.leader_epoch(),
+                gap,
+            });
+            let asker = Asker::Nobody;
+            (out.messages).push(Message::Quorum(QuorumInput::Request { asker, request }));
+        }
+    }
+}
