@@ -169,6 +169,20 @@ def test_requests_that_wait_for_a_read_end_when_others_lead(cluster: Cluster, re
     record_property("the consumer waited, once others led", f"{waited_s:.1f} s")
 
 
+@pytest.mark.root
+@pytest.mark.parametrize("leads", [False, True], ids=["idle", "leader"])
+def test_a_request_that_waits_for_new_metadata_ends(cluster: Cluster, own_disk, leads: bool):
+    """The first FindCoordinator creates a topic. Each later reply of the connection waits behind it."""
+    disks = {node: own_disk(node) for node in cluster.nodes}
+    cluster.start()
+    if leads:
+        cluster.create_topic("t", 3)
+    victim = cluster.others(cluster.controller())[0]
+    with closing(Peer(victim, LONGEST_WAIT_S)) as peer, frozen(disks[victim]):
+        answer = peer.ask("FindCoordinator", keyType=0, coordinatorKeys=["g"])
+    assert list(error_codes(answer)) == [KafkaError.COORDINATOR_NOT_AVAILABLE]
+
+
 def test_batches_that_bypass_the_journal_do_not_wait_for_a_hanging_follower(cluster: Cluster, record_property):
     cluster.start()
     cluster.create_topic("t", 1, {"max.message.bytes": str(2 << 20)})

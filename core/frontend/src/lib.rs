@@ -123,7 +123,7 @@ pub struct Frontend {
     logins: Logins,
     scratch: Decompressor,
     /// Controller answers that hold in a later view than this frontend's.
-    early: VecDeque<(Ticket, ControllerReply, Offset)>,
+    early: VecDeque<ControllerAnswer>,
     producer_ids: ProducerIds,
     observations: Vec<Observation>,
     /// The newest Produce request and what the view says of its topic, for the next one like it.
@@ -131,6 +131,9 @@ pub struct Frontend {
     produce_responses: Responses,
     schemas: Schemas,
 }
+
+/// The controller's reply to a request, and the offset of the metadata that it was decided on.
+type ControllerAnswer = (Ticket, ControllerReply, Offset);
 
 impl Frontend {
     /// A frontend without connections.
@@ -198,11 +201,8 @@ impl Frontend {
                     ticket.frontend, self.env.config.id,
                     "a reply for another frontend"
                 );
-                if self.env.view.image.offset() >= offset {
-                    self.controller_reply(now, ticket, reply, out);
-                } else {
-                    self.early.push_back((ticket, reply, offset));
-                }
+                self.topic_audit.answered(now, &self.env, ticket, &reply);
+                self.await_view(now, (ticket, reply, offset), out);
             }
             FrontendInput::ProducerIds(ids) => {
                 self.producer_ids
@@ -370,6 +370,20 @@ impl Frontend {
         }
     }
 
+    /// The controller's answer counts once the view has what it was decided on. If no such view will come, the client is
+    /// told to ask again: all its later replies wait behind this one (rule L9).
+    fn await_view(&mut self, now: Now, answer: ControllerAnswer, out: &mut Vec<FrontendOutput>) {
+        let (ticket, reply, offset) = answer;
+        if offset <= self.env.view.image.offset() {
+            self.controller_reply(now, ticket, reply, out);
+        } else if self.env.view.is_stalled {
+            let undecided = ControllerReply::NotController { leader: None };
+            self.controller_reply(now, ticket, undecided, out);
+        } else {
+            self.early.push_back((ticket, reply, offset));
+        }
+    }
+
     fn controller_reply(
         &mut self,
         now: Now,
@@ -377,7 +391,6 @@ impl Frontend {
         mut reply: ControllerReply,
         out: &mut Vec<FrontendOutput>,
     ) {
-        self.topic_audit.answered(now, &self.env, ticket, &reply);
         let id = ticket.connection;
         let Some(finish) = self
             .connections
@@ -414,13 +427,8 @@ impl Frontend {
         self.familiar = None;
         self.forwarding.apply_view(now, &self.env.view);
         self.review_suspects(now, out);
-        let offset = self.env.view.image.offset();
-        for (ticket, reply, at) in std::mem::take(&mut self.early) {
-            if at <= offset {
-                self.controller_reply(now, ticket, reply, out);
-            } else {
-                self.early.push_back((ticket, reply, at));
-            }
+        for answer in std::mem::take(&mut self.early) {
+            self.await_view(now, answer, out);
         }
     }
 

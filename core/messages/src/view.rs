@@ -72,6 +72,8 @@ pub struct ClusterView {
     pub controller: Option<NodeId>,
     /// The partitions that this node leads in the image, and has resigned for. Only the views of frontends have any.
     pub heirs: Arc<Heirs>,
+    /// The node's disk does not take new metadata, so no later view is to be expected (rule L1). Only frontends are told.
+    pub is_stalled: bool,
 }
 
 /// Partitions for which a leader without a lease has resigned, each with the replica that may lead it by now.
@@ -313,6 +315,7 @@ impl ViewBuilder {
             voters: Arc::clone(&self.voters),
             controller: self.controller,
             heirs: Arc::default(),
+            is_stalled: false,
             topics_version: self.topics_version,
             broker: self.broker.clone().unwrap_or_else(of_static),
             static_broker: Arc::clone(&self.static_broker),

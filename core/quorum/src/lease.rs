@@ -38,7 +38,9 @@ pub(super) struct Lease {
     pings: BTreeMap<NodeId, Mono>,
     /// The writes to the metadata log that are not durable yet, each with its sequence and when it began.
     unstored: VecDeque<(u64, Mono)>,
-    /// What followed from these at the last look.
+    /// What the frontends were told last of these writes.
+    is_stalled: bool,
+    /// What followed from all this at the last look.
     until: Option<Mono>,
     /// What the shards were told last.
     granted: Option<Mono>,
@@ -112,10 +114,14 @@ impl Lease {
         pings.sort_unstable();
         // The oldest so many are the smallest majority that could decide without this node.
         let in_touch = pings.get(voters.len() / 2);
-        let length = timeout.saturating_sub(timeout / MARGIN_PARTS);
-        let stored = self.unstored.front().map(|(_, at)| *at + length / 2);
-        let end = |at: &Mono| (self.heartbeat.min(*at) + length).min(stored.unwrap_or(Mono::MAX));
-        Some(in_touch.map_or(Mono::MAX, end))
+        let end = |at: &Mono| self.heartbeat.min(*at) + length(timeout);
+        Some(in_touch.map_or(Mono::MAX, |at| end(at).min(self.stalls_at(timeout))))
+    }
+
+    /// When the oldest write to the metadata log has taken too long.
+    fn stalls_at(&self, timeout: Duration) -> Mono {
+        let oldest = self.unstored.front();
+        oldest.map_or(Mono::MAX, |(_, at)| *at + length(timeout) / 2)
     }
 
     /// Time passes, and the lease may end at `until` from now on. The shards have acted on the metadata up to `applied`.
@@ -143,8 +149,8 @@ impl Lease {
     }
 
     /// A view as the frontends get it.
-    pub(super) fn with_heirs(&self, view: &Arc<ClusterView>) -> Arc<ClusterView> {
-        if self.heirs.is_empty() {
+    pub(super) fn for_frontends(&self, view: &Arc<ClusterView>) -> Arc<ClusterView> {
+        if self.heirs.is_empty() && !self.is_stalled {
             return Arc::clone(view);
         }
         let heirs = self.heirs.values().flatten();
@@ -154,9 +160,14 @@ impl Lease {
                     .map(|(partition, heir)| (*partition, *heir))
                     .into_btree(),
             ),
+            is_stalled: self.is_stalled,
             ..ClusterView::clone(view)
         })
     }
+}
+
+fn length(session_timeout: Duration) -> Duration {
+    session_timeout.saturating_sub(session_timeout / MARGIN_PARTS)
 }
 
 impl Quorum {
@@ -175,6 +186,11 @@ impl Quorum {
         let Some(until) = lease.end(self.node_id, &view.voters, timeout) else {
             return;
         };
+        // A lone controller has a lease without an end, and nobody else would answer its clients.
+        let is_stalled = until <= now.mono && lease.stalls_at(timeout) <= now.mono;
+        if std::mem::replace(&mut lease.is_stalled, is_stalled) != is_stalled {
+            out.push(Message::Published(lease.for_frontends(view)));
+        }
         let asks = lease.look(now.mono, until, term, view.image.offset());
         if let Some(until) = lease.grant() {
             let tell = |shard| Message::Shard(shard, ShardInput::Lease(until));
@@ -210,7 +226,7 @@ impl Quorum {
         let tell = |(severity, line): (_, &str)| Order::Tell(severity, line.to_owned());
         out.extend(line.map(tell).map(Message::Process));
         if let Some(view) = self.published.clone() {
-            out.push(Message::Published(self.member().lease.with_heirs(&view)));
+            out.push(Message::Published(self.member().lease.for_frontends(&view)));
         }
     }
 }

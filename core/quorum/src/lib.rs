@@ -246,7 +246,7 @@ impl Quorum {
             let mut view = view;
             if let Some(member) = &mut self.member {
                 member.session.hurry();
-                view = member.lease.with_heirs(&view);
+                view = member.lease.for_frontends(&view);
             }
             let is_live = view.is_live();
             out.push(Message::Published(view));
