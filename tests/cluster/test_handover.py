@@ -97,7 +97,7 @@ def test_also_if_the_first_follower_gets_nothing(cluster: Cluster, change: str, 
         assert lost_and_doubled(cluster, writer) == (0, 0)
 
 
-@pytest.mark.parametrize(("replicas", "min_isr"), [([1, 2, 3], 3), ([1, 2], 1)])
+@pytest.mark.parametrize(("replicas", "min_isr"), [([1, 2, 3], 3), ([1, 2], 1), ([1, 2], 2)])
 def test_a_stop_elects_no_follower_that_gets_nothing(cluster: Cluster, replicas: list[int], min_isr: int):
     with wal_links(cluster) as links:
         cluster.start({"auto.leader.rebalance.enable": "false"})

@@ -162,7 +162,7 @@ pub struct PartitionImage {
     pub partition_epoch: PartitionEpoch,
     /// Eligible leader replicas (KIP-966): not in sync, but no record was committed without them.
     pub elr: Vec<NodeId>,
-    /// The members of the ELR that have crashed since they were in sync.
+    /// The members of the ELR that have crashed since they were in sync, or that a stopping leader has left behind.
     pub crashed: Vec<NodeId>,
     /// Why the leader last changed.
     pub cause: Cause,

@@ -378,7 +378,7 @@ impl Replica {
                 true => USUAL_STANDSTILL,
                 false => LONGEST_LONE_STANDSTILL,
             };
-            return self.min_isr == 1 && is_cut_off(follower, most);
+            return least_isr == 1 && is_cut_off(follower, most);
         }
         let others = in_sync().filter(|it| !is_late(it) && !is_cut_off(it, USUAL_STANDSTILL));
         1 + others.count() >= least_isr.max(2)

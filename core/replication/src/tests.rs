@@ -182,6 +182,7 @@ fn o4_a_leader_that_stops_leaves_no_follower_to_be_elected_that_gets_nothing() {
     assert_eq!(at_stop(&[1, 2], 3, 0, true), Some(vec![2]));
     assert_eq!(at_stop(&[1, 2], 3, 0, false), None);
     assert_eq!(at_stop(&[1], 1, 2, true), Some(vec![]));
+    assert_eq!(at_stop(&[1], 2, 2, true), Some(vec![]));
     assert_eq!(at_stop(&[1], 1, 0, true), None);
 }
 

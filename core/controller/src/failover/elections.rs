@@ -52,6 +52,11 @@ impl PartitionImage {
             let may_run = matches!(cause, Cause::Silent | Cause::Ended);
             let rank = |node: &NodeId| restarted(*node).filter(|_| !may_run);
             self.set_leader(self.isr.iter().copied().min_by_key(rank), cause);
+            if cause == Cause::Shutdown && self.isr.is_empty() && min_isr >= self.replicas.len() {
+                // Those that run have not caught up, and could take no write with `acks=all` either (rule O4).
+                let is_behind = |node: &NodeId| fenced(*node).is_none() || self.crashed.contains(node);
+                self.crashed = self.elr.iter().copied().filter(is_behind).collect();
+            }
         }
     }
 
