@@ -10,6 +10,7 @@ from support import raw, wire
 from support.clusters import Cluster, partitions_of
 from support.deadline import PATIENCE_S
 from support.disks import stand_still
+from support.exchange import Peer
 from support.nodes import Node
 from support.reading import read_partitions
 from support.writer import Writer
@@ -17,6 +18,7 @@ from support.writer import Writer
 pytestmark = pytest.mark.chronik_only
 
 NOT_LEADER_OR_FOLLOWER = 6
+EARLIEST, LATEST = -2, -1
 RESIGNED = "has lost touch with the controller"
 
 
@@ -28,6 +30,13 @@ def produce_with_acks_1(connection: wire.Connection, topic: str) -> int:
     """The error code."""
     send_with_acks_1(connection, topic)
     return raw.produce_error(connection.receive()[1])
+
+
+def refusal_of_lookup(node: Node, topic: str, timestamp: int) -> int:
+    """The error code of ListOffsets."""
+    topics = [{"name": topic, "partitions": [{"partitionIndex": 0, "timestamp": timestamp}]}]
+    with closing(Peer(node, PATIENCE_S)) as peer:
+        return peer.ask("ListOffsets", replicaId=-1, topics=topics)["topics"][0]["partitions"][0]["errorCode"]
 
 
 def start(cluster: Cluster, is_controller: bool) -> Node:
@@ -68,6 +77,8 @@ def test_the_last_node_serves_reads_and_refuses_what_others_could_lose(cluster: 
     with closing(wire.Connection(last.port, PATIENCE_S)) as connection:
         assert produce_with_acks_1(connection, "t") == NOT_LEADER_OR_FOLLOWER
         assert produce_with_acks_1(connection, "alone") == 0
+    assert [refusal_of_lookup(last, "t", it) for it in (EARLIEST, LATEST)] == [0, NOT_LEADER_OR_FOLLOWER]
+    assert refusal_of_lookup(last, "alone", LATEST) == 0
     assert [one.leader for one in partitions_of(last, "t")] == [last.node_id] * 2
     writer.assert_stored(read_partitions(last.bootstrap, "t", 2))
     assert len(last.run("consume", "t", "--from-beginning", "-n", str(len(writer.sent)))) == len(writer.sent)

@@ -255,6 +255,8 @@ impl Frontend {
                 self.ask_controller(now, ticket, request, out);
             }
             Outcome::Partitions(operations, finish) => {
+                let hints = &mut self.connections.of_request(id).hints;
+                hints.note_lookups(now, &self.env.view, &operations);
                 self.start_partitions(now, id, operations, finish, out);
             }
             Outcome::PartitionsAndVolume(operations, finish) => {

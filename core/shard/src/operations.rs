@@ -425,7 +425,10 @@ impl Replicas {
             op,
             PartitionOp::ListOffset { .. } | PartitionOp::EpochEnd { .. }
         );
+        // The log of a leader that has resigned may go on elsewhere (rule L3).
+        let needs_end = matches!(op, PartitionOp::ListOffset { timestamp, .. } if !matches!(*timestamp, EARLIEST | EARLIEST_LOCAL));
         let slot = slot.filter(|slot| !(is_of_consumer && self.led(*slot).is_restoring));
+        let slot = slot.filter(|slot| !(needs_end && self.led(*slot).has_resigned));
         slot.ok_or(ErrorCode::NotLeaderOrFollower)
     }
 

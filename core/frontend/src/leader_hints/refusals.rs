@@ -11,7 +11,7 @@
 //! node, has the partition in its session at the other, and gets no error from either. A closed connection makes it ask for
 //! Metadata again. So a member that stays away from a refused partition loses its connection here (rule L7).
 
-use chronik_messages::{ClusterView, ConnectionId, Ticket};
+use chronik_messages::{PartitionOp, ClusterView, ConnectionId, Ticket};
 use chronik_model::{Mono, Now, TopicPartition, mutant};
 
 use super::LeaderHints;
@@ -73,6 +73,20 @@ impl LeaderHints {
                 refusals.partitions.insert(place, partition);
             }
         }
+    }
+
+    /// ListOffsets is refused where this node has resigned, and the client then asks for Metadata.
+    pub(crate) fn note_lookups(
+        &mut self,
+        now: Now,
+        view: &ClusterView,
+        operations: &[(TopicPartition, PartitionOp)],
+    ) {
+        let lookups = operations.iter().filter(|(partition, op)| {
+            matches!(op, PartitionOp::ListOffset { .. }) && view.heirs.contains_key(partition)
+        });
+        let refused: Vec<_> = lookups.map(|(partition, _)| *partition).collect();
+        self.note_refusals(now, view, &refused);
     }
 
     /// The partitions whose heirs the connection is told, sorted.
