@@ -106,6 +106,9 @@ metrics:
   serviceMonitor:
     enabled: false
     interval: 30s
+    # Where clients authenticate, the Secret of a user with Describe on the cluster. It has the keys `username` and
+    # `password`, or `tls.crt` and `tls.key` beside auth.clientCaSecretName.
+    secretName: ""
     labels: {}
   # The alert rules, for the job of the ServiceMonitor.
   prometheusRule:

@@ -56,6 +56,7 @@ def test_each_file_of_values_passes_lint_and_a_scale_changes_no_pod(helm: Helm, 
         ("config.formation.timeout.ms=10000", "which the chart sets"),
         ("config.node.id=1", "which the chart sets"),
         ("config.super.users=User:a", "use auth.superUsers"),
+        ("tls.secretName=a,auth.secretName=b,metrics.serviceMonitor.enabled=true", "Prometheus has to authenticate"),
         ("config.authorizer.class.name=a", "set auth.secretName"),
         ("config.rest.listener=localhost:8082", "write a colon and a port"),
         ("config.a b=1", "write a key of server.properties"),
@@ -216,6 +217,7 @@ def test_a_release_alerts_on_its_own_cluster_only(helm: Helm, tmp_path):
     is_chosen = lambda name: monitor["selector"]["matchLabels"].items() <= objects[name]["metadata"]["labels"].items()
     assert list(filter(is_chosen, services)) == ["Service/chronik-nodes"]
 
+    assert monitor["endpoints"][0]["basicAuth"]["password"] == {"name": "chronik-prometheus", "key": "password"}
     job = monitor["endpoints"][0]["relabelings"][0]["replacement"]
     down = [{"series": f'up{{job="{name}",instance="chronik-1"}}', "values": "0x5"} for name in (job, "chronik/other")]
     alert = (

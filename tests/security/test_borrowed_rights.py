@@ -139,6 +139,15 @@ def test_metrics_can_need_a_login(request: pytest.FixtureRequest):
     assert port.request("GET /readyz").status == 200
 
 
+@pytest.mark.parametrize(("setting", "statuses"), [(None, [401, 403, 200]), ("false", [200, 200, 200])])
+def test_metrics_need_a_login_from_the_network(request: pytest.FixtureRequest, setting: str | None, statuses: list):
+    port = Tenants(request, {"metrics.authentication.enable": setting} if setting else {}).ports["metrics"]
+    proxied = {"X-Forwarded-For": "192.0.2.1"}
+    answers = [port.request("GET /metrics", None, proxied | it) for it in ({}, header(ANN), header(ADMIN))]
+    assert [it.status for it in answers] == statuses
+    assert port.request("GET /metrics").status == 200
+
+
 def test_the_catalog_port_tells_neither_of_tables_of_others_nor_the_errors_of_their_store(tenants: Tenants):
     load = lambda name, login: tenants.ports["catalog"].request(
         f"GET /v1/namespaces/kafka/tables/{name}", None, header(login)

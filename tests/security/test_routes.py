@@ -25,7 +25,7 @@ ROOT = Path(__file__).parents[2]
 JSON = {"Content-Type": "application/json"}
 # Pay's records, the field of its schema, and a topic and a group that no request names.
 SECRETS = re.compile(rb"salary|c2FsYXJ5|pay[._]hidden")
-# By default, monitoring gets the names of all topics and groups.
+# By default, monitoring on localhost gets the names of all topics and groups.
 SHOWS_NAMES = ("metrics", "/metrics")
 BINDING = {"resource_type": "TOPIC", "resource_name": "pay.t", "pattern_type": "LITERAL", "principal": "User:ann"}
 BINDING |= {"host": "*", "operation": "READ", "permission": "ALLOW"}

@@ -25,5 +25,5 @@ networkPolicy:
     - namespaceSelector:
         matchLabels: {kubernetes.io/metadata.name: monitoring}
 metrics:
-  serviceMonitor: {enabled: true}
+  serviceMonitor: {enabled: true, secretName: chronik-prometheus}
   prometheusRule: {enabled: true}

@@ -50,6 +50,8 @@ to give. So does a tag that is deployed, because --reuse-values makes a float of
   {{- fail "terminationGracePeriodSeconds leaves a node no time to wait for the restart lock and to stop: set it to 90 or more" -}}
 {{- else if and .metrics.prometheusRule.enabled (not .metrics.serviceMonitor.enabled) -}}
   {{- fail "metrics.prometheusRule needs the job of the ServiceMonitor: set metrics.serviceMonitor.enabled=true" -}}
+{{- else if and .metrics.serviceMonitor.enabled (or .auth.secretName .auth.clientCaSecretName) (not .metrics.serviceMonitor.secretName) (ne (toString (get .config "metrics.authentication.enable")) "false") -}}
+  {{- fail "the metrics name topics and groups, so Prometheus has to authenticate: set metrics.serviceMonitor.secretName, or metrics.authentication.enable to false in config" -}}
 {{- end -}}
 {{- with dig "limits" "memory" "" (.resources | default dict) -}}
   {{- $request := dig "requests" "memory" 0 $.Values.resources -}}

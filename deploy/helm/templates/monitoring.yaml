@@ -20,6 +20,17 @@ spec:
         ca:
           secret: {name: {{ quote . }}, key: ca.crt}
       {{- end }}
+      {{- with .Values.metrics.serviceMonitor.secretName }}
+      {{- if $.Values.auth.clientCaSecretName }}
+        cert:
+          secret: {name: {{ quote . }}, key: tls.crt}
+        keySecret: {name: {{ quote . }}, key: tls.key}
+      {{- else }}
+      basicAuth:
+        username: {name: {{ quote . }}, key: username}
+        password: {name: {{ quote . }}, key: password}
+      {{- end }}
+      {{- end }}
       relabelings:
         - {action: replace, targetLabel: job, replacement: {{ $job }}}
         # A pod keeps its name, but not its address.

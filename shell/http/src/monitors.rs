@@ -23,7 +23,7 @@ pub struct Monitors {
     /// The node tells its clients apart.
     is_protected: bool,
     /// `metrics.authentication.enable`.
-    guards_metrics: bool,
+    guards_metrics: Option<bool>,
 }
 
 impl Monitors {
@@ -53,8 +53,9 @@ impl Monitors {
     /// See [`crate::Service::check`].
     pub(crate) fn check(self: &Arc<Self>, head: &Head<'_>) -> Result<Option<Work>, Problem> {
         let rules = self.guard.rules();
+        let is_stranger = || self.is_protected && !rules.is_local(head);
         match head.path {
-            "/metrics" if self.guards_metrics => {}
+            "/metrics" if self.guards_metrics.unwrap_or_else(is_stranger) => {}
             "/v1/cluster/status" if head.query.is_empty() && self.is_protected => {}
             "/v1/cluster/status" if head.query.is_empty() => {
                 return rules.refuse_foreign_pages(head).map(|()| None);

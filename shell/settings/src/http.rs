@@ -16,9 +16,11 @@ pub struct MetricsConfig {
     pub kafka_names: bool,
     /// One series for each partition, `metrics.partition.level`.
     pub partitions: bool,
-    /// Scrapers authenticate, `metrics.authentication.enable`.
-    pub needs_login: bool,
+    /// Scrapers authenticate, `metrics.authentication.enable`. If it is not set, that follows from the clients.
+    pub needs_login: Option<bool>,
 }
+
+const NEEDS_LOGIN: &str = "metrics.authentication.enable";
 
 impl MetricsConfig {
     pub(crate) fn of(settings: &Settings, port: Option<u16>, default: HostPort) -> Self {
@@ -28,7 +30,7 @@ impl MetricsConfig {
             address,
             kafka_names: settings.is_on("metrics.kafka.names.enable"),
             partitions: settings.is_on("metrics.partition.level"),
-            needs_login: settings.is_on("metrics.authentication.enable"),
+            needs_login: settings.get(NEEDS_LOGIN).map(|_| settings.is_on(NEEDS_LOGIN)),
         }
     }
 }

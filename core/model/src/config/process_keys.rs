@@ -107,8 +107,8 @@ config_keys! { PROCESS:
         "Format of the server's log on stderr; auto is text on a terminal and JSON elsewhere.";
     "log.level" String ["info"] ANY, ReadOnly Honoured
         "Level of the server's log at the start: error, warn, info, debug or trace, or target=level pairs.";
-    "metrics.authentication.enable" Boolean ["false"] ANY, ReadOnly Honoured
-        "Serves /metrics only to callers who authenticate as at the console, and have Describe on the cluster.";
+    "metrics.authentication.enable" Boolean [] ANY, ReadOnly Honoured
+        "Serves /metrics only to callers who authenticate as at the console, and have Describe on the cluster. Unless it is set, that holds for callers from the network where clients authenticate or have ACLs.";
     "metrics.kafka.names.enable" Boolean ["true"] ANY, ReadOnly Honoured
         "Also exports metrics under the names that Kafka's exporters use.";
     "metrics.listener" String [] ANY, ReadOnly Honoured
