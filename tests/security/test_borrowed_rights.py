@@ -186,6 +186,20 @@ def test_a_token_of_the_catalog_port_hides_the_password_ends_and_is_good_only_th
     assert ask_token(tenants, bearer(token))[0] == 401
 
 
+def test_a_token_does_not_follow_from_a_password_of_plain_alone(new_broker: BrokerFactory):
+    """If it did, whoever has a token could test guesses against it, as the second server does."""
+    ports = []
+    for _ in range(2):
+        node = new_broker(properties=SMALL_JOURNAL)
+        node.properties |= sasl_listener(node, PLAIN) | plain_users({PAY.user: PAY.secret})
+        node.properties |= {"chronik.table.url": str(node.root / "lake")}
+        ports.append(Endpoint(f"http://{node.host}:{add_port(node, '--catalog-port')}"))
+        node.start()
+    issued = ports[0].request("POST /v1/oauth/tokens", b"grant_type=client_credentials", header(PAY))
+    bearer = {"Authorization": f"Bearer {json.loads(issued.body)['access_token']}"}
+    assert [port.request("GET /v1/namespaces", None, bearer).status for port in ports] == [200, 401]
+
+
 def test_the_token_endpoint_takes_a_password_as_it_is_and_form_encoded(tenants: Tenants):
     secrets = (ANN.secret, quote_plus(ANN.secret), "a%2Bc")
     assert [ask_token(tenants, basic("ann", it))[0] for it in secrets] == [200, 200, 401]

@@ -21,7 +21,7 @@ pub struct Logins {
     origin: Option<Arc<Origin>>,
 }
 
-/// What a cluster keeps from its first user on.
+/// What a cluster keeps from its first user on, be that one of SCRAM or of PLAIN.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origin {
     /// See [`Accounts::decoy_key`].

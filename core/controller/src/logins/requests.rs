@@ -17,7 +17,7 @@ const MAX_SWEPT: usize = 1_000;
 /// The reply is [`ControllerReply::Partitions`]: a result for each change of a user, and else one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LoginRequest {
-    /// AlterUserScramCredentials, and random bytes for [`Origin::decoy_key`].
+    /// AlterUserScramCredentials, and random bytes for [`Origin::decoy_key`]. Without changes it only makes that key.
     AlterUsers(Vec<UserChange>, Secret),
     /// The first administrator, with a credential for each of [`ScramHash::ALL`], and ACLs that allow everything.
     /// The random bytes are for [`Origin::decoy_key`].
@@ -40,7 +40,8 @@ pub(crate) fn decide(context: &Context<'_>, request: &LoginRequest) -> Outcome {
     let mut records = Vec::new();
     let results = match request {
         LoginRequest::AlterUsers(changes, random) => {
-            if logins.origin.is_none() && changes.iter().any(|it| it.credential.is_some()) {
+            let needs_key = changes.is_empty() || changes.iter().any(|it| it.credential.is_some());
+            if logins.origin.is_none() && needs_key {
                 records.push(origin(logins, random, false));
             }
             let results = changes.iter().map(|it| alter(logins, it, &mut records));

@@ -15,7 +15,7 @@ use ring::pbkdf2;
 
 use super::{Accounts, PlainUsers, Secret};
 
-/// A cluster without users of SCRAM has no other secret than the password. A guess then costs as much as one at SCRAM.
+/// Until the cluster has its random key, there is no other secret than the password. A guess then costs as much as one at SCRAM.
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(4_096).expect("it is not zero");
 /// A token tells the length of its password only in such steps.
 const PADDED_BYTES: usize = 64;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use chronik_node::{Asker, ControllerRequest, LoginRequest, LoginRules, Logins, QuorumInput};
 use chronik_runtime::log;
 use chronik_security::sasl::{
-    DEFAULT_ITERATIONS, KeySet, Mechanism, ScramCredential, ScramHash, Secret,
+    Accounts, DEFAULT_ITERATIONS, KeySet, Mechanism, ScramCredential, ScramHash, Secret,
 };
 use chronik_settings::{Issuer, KeySource, ServerConfig};
 
@@ -100,6 +100,17 @@ pub(super) fn settle(
             );
         }
         None => {}
+    }
+    let has_key = || holds(&|logins| !logins.decoy_key().is_empty());
+    let mut mechanisms = config.logins.listeners.values().map(|it| &it.0.mechanisms);
+    // The users of PLAIN are in files. Without a key, a guess at their password could be tested against a sealed one.
+    if mechanisms.any(|it| it.contains_key(&Mechanism::Plain)) && !has_key() {
+        let request = LoginRequest::AlterUsers(Vec::new(), Secret::new(seed()));
+        let (asker, request) = (Asker::Nobody, ControllerRequest::Login(request));
+        hub.step_quorum(QuorumInput::Request { asker, request });
+        if !process.wait_for(has_key, Instant::now() + ASK_AGAIN) {
+            return false;
+        }
     }
     let has_way_in = || holds(&|logins| has_way_in(config, logins));
     if config.cluster.is_some() && !process.wait_for(has_way_in, Instant::now() + WAIT_FOR_OTHERS) {
