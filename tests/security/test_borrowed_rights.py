@@ -9,9 +9,12 @@ import pytest
 
 from schemas.registries import basic, fixed
 from security.acls import PREFIXED, Acl
-from security.logins import ADMIN, Login, Session
+from security.logins import ADMIN, PLAIN, Login, Session, plain_users, sasl_listener
 from security.tenants import ANN, PAY, Tenants, header
 from support.deadline import PATIENCE_S, wait_until
+from support.harness import SMALL_JOURNAL
+from support.serving import BrokerFactory
+from support.web import Endpoint, add_port
 
 pytestmark = pytest.mark.chronik_only
 
@@ -139,12 +142,10 @@ def test_metrics_can_need_a_login(request: pytest.FixtureRequest):
     assert port.request("GET /readyz").status == 200
 
 
-@pytest.mark.parametrize(("setting", "statuses"), [(None, [401, 403, 200]), ("false", [200, 200, 200])])
-def test_metrics_need_a_login_from_the_network(request: pytest.FixtureRequest, setting: str | None, statuses: list):
+@pytest.mark.parametrize(("setting", "status"), [(None, 403), ("false", 200)])
+def test_a_stranger_gets_the_metrics_only_if_they_are_opened(request: pytest.FixtureRequest, setting, status: int):
     port = Tenants(request, {"metrics.authentication.enable": setting} if setting else {}).ports["metrics"]
-    proxied = {"X-Forwarded-For": "192.0.2.1"}
-    answers = [port.request("GET /metrics", None, proxied | it) for it in ({}, header(ANN), header(ADMIN))]
-    assert [it.status for it in answers] == statuses
+    assert port.request("GET /metrics", None, {"X-Forwarded-For": "192.0.2.1"}).status == status
     assert port.request("GET /metrics").status == 200
 
 

@@ -30,7 +30,9 @@ impl MetricsConfig {
             address,
             kafka_names: settings.is_on("metrics.kafka.names.enable"),
             partitions: settings.is_on("metrics.partition.level"),
-            needs_login: settings.get(NEEDS_LOGIN).map(|_| settings.is_on(NEEDS_LOGIN)),
+            needs_login: settings
+                .get(NEEDS_LOGIN)
+                .map(|_| settings.is_on(NEEDS_LOGIN)),
         }
     }
 }

@@ -47,14 +47,15 @@ impl PartitionImage {
         self.set_isr(min_isr, |node| {
             isr.contains(&node) && fenced(node).is_none()
         });
-        if let Some(cause) = self.leader.and_then(fenced) {
+        if let Some(cause) = self.leader.and_then(&fenced) {
             // A leader that is cut off sends its clients to the first replica (rule L3).
             let may_run = matches!(cause, Cause::Silent | Cause::Ended);
             let rank = |node: &NodeId| restarted(*node).filter(|_| !may_run);
             self.set_leader(self.isr.iter().copied().min_by_key(rank), cause);
             if cause == Cause::Shutdown && self.isr.is_empty() && min_isr >= self.replicas.len() {
                 // Those that run have not caught up, and could take no write with `acks=all` either (rule O4).
-                let is_behind = |node: &NodeId| fenced(*node).is_none() || self.crashed.contains(node);
+                let is_behind =
+                    |node: &NodeId| fenced(*node).is_none() || self.crashed.contains(node);
                 self.crashed = self.elr.iter().copied().filter(is_behind).collect();
             }
         }

@@ -11,7 +11,7 @@
 //! node, has the partition in its session at the other, and gets no error from either. A closed connection makes it ask for
 //! Metadata again. So a member that stays away from a refused partition loses its connection here (rule L7).
 
-use chronik_messages::{PartitionOp, ClusterView, ConnectionId, Ticket};
+use chronik_messages::{ClusterView, ConnectionId, PartitionOp, Ticket};
 use chronik_model::{Mono, Now, TopicPartition, mutant};
 
 use super::LeaderHints;

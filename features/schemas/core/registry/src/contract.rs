@@ -83,6 +83,17 @@ impl Metadata {
         self
     }
 
+    /// Refuses a secret. Whoever may read the registry's topic, or a backup, would have it.
+    pub(crate) fn check(&self) -> Result<(), Refusal> {
+        let mut secrets = self.sensitive.iter();
+        let secret = secrets.find(|it| self.properties.contains_key(*it));
+        secret.map_or(Ok(()), |name| {
+            Err(Refusal::not_permitted(format!(
+                "The property {name} is sensitive, and this registry does not encrypt properties: leave it out, or take it off that list"
+            )))
+        })
+    }
+
     /// Hands over what the guid is made of.
     pub(crate) fn parts(&self, take: &mut dyn FnMut(&[u8])) {
         let tags = self.tags.iter();

@@ -58,6 +58,7 @@ impl<'a> Candidate<'a> {
         let (image, mut definition, names_tags) =
             (step.image, body.definition, body.tags.names_tags());
         definition.rule_set.iter().try_for_each(RuleSet::check)?;
+        definition.metadata.iter().try_for_each(Metadata::check)?;
         if definition.text.trim().is_empty() {
             let adds = names_tags || definition.metadata.is_some() || definition.rule_set.is_some();
             let latest = image.live(&subject).next_back().filter(|_| adds);

@@ -8,7 +8,7 @@ use super::{Answer, Step, answer};
 use crate::record::{ConfigValue, Key, ModeValue};
 use crate::settings::{Config, Mode};
 use crate::subject::{self, DEFAULT_CONTEXT, GLOBAL};
-use crate::{Refusal, RuleSet, Version};
+use crate::{Metadata, Refusal, RuleSet, Version};
 
 /// The level has this name in answers and records, and the other in a change and its answer.
 const LEVEL: &str = "compatibilityLevel";
@@ -60,6 +60,15 @@ pub(super) fn set_config(step: &mut Step<'_>) -> Answer {
     let config: Config = serde_json::from_value(fields.into()).map_err(invalid)?;
     let rules = [&config.default_rule_set, &config.override_rule_set];
     rules.into_iter().flatten().try_for_each(RuleSet::check)?;
+    let metadata = [
+        (&config.default_metadata, &before.default_metadata),
+        (&config.override_metadata, &before.override_metadata),
+    ];
+    let mut changed = metadata
+        .into_iter()
+        .filter(|(new, old)| new != old)
+        .flat_map(|it| it.0);
+    changed.try_for_each(Metadata::check)?;
     if config.alias != before.alias {
         check_alias(step, &scope, config.alias.as_deref())?;
     }

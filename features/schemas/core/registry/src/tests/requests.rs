@@ -96,7 +96,7 @@ fn no_route_ignores_a_misspelled_parameter() {
 #[test]
 fn a_field_in_another_type_stores_the_same_and_a_misspelled_one_nothing() {
     let metadata =
-        json!({"properties": {"A": "2", "B": "true"}, "tags": {"C": ["7"]}, "sensitive": ["A"]});
+        json!({"properties": {"A": "2", "B": "true"}, "tags": {"C": ["7"]}, "sensitive": ["E"]});
     let rule = json!({"name": "1", "kind": "CONDITION", "expr": "true", "params": {"D": "3"}, "disabled": true});
     let rules = json!({"domainRules": [rule]});
     let schema = with(
@@ -164,4 +164,18 @@ fn misspelled(name: &str, rng: &mut Rng) -> String {
         _ => letters[at] = 'q',
     }
     letters.into_iter().collect()
+}
+
+#[test]
+fn a_sensitive_property_is_not_stored_in_the_clear() {
+    let metadata = json!({"properties": {"password": "secret"}, "sensitive": ["password"]});
+    let schema = with(order(0), &json!({"metadata": metadata}));
+    for (line, body) in [
+        ("POST /subjects/o/versions", schema),
+        ("PUT /config/o", json!({"defaultMetadata": metadata})),
+        ("PUT /config", json!({"overrideMetadata": metadata})),
+    ] {
+        let decision = Registry::default().decision(line, &body);
+        assert_eq!((decision.answer.status, decision.records.len()), (422, 0));
+    }
 }
