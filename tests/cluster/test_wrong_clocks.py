@@ -122,6 +122,8 @@ def test_a_single_server_deletes_by_a_clock_that_has_leapt_only_when_that_is_con
         assert bounds("kept") == (0, 1)
 
     broker.wait_for_line("WARN", "would empty topics", "chronik.clock.confirmed.ms")
+    assert "chronik.clock.confirmed.ms" in command(broker.bootstrap, "doctor").stdout
     confirmed = f"chronik.clock.confirmed.ms={int(time.time() + 30 * DAY_S) * 1_000}"
     command(broker.bootstrap, "config", "set", "--broker-default", confirmed, status=0)
     wait_until("the records to expire", PATIENCE_S, lambda: bounds("kept") == (1, 1))
+    assert "chronik.clock.confirmed.ms" not in command(broker.bootstrap, "doctor").stdout

@@ -23,6 +23,8 @@ impl Shard {
         report.disk_hangs |= self.replicas.store.is_hanging();
         report.uncleanable_logs += self.replicas.store.compaction_stats().uncleanable;
         report.discarded_records += self.shares.counters().discarded;
+        let leap_ms = self.maintenance.clock.unconfirmed_ms(now, &self.replicas);
+        report.unconfirmed_leap_ms = report.unconfirmed_leap_ms.max(leap_ms);
         report.resigned += self.heirs().len() as u64;
         let room = MOST_HANGING.saturating_sub(report.hanging.len());
         (report.hanging).extend(self.replicas.hanging_transactions(now).take(room));

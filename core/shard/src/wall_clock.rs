@@ -80,6 +80,12 @@ impl WallClock {
         self.read_by(now, replicas).0
     }
 
+    /// The length of a leap that waits for the operator.
+    pub(super) fn unconfirmed_ms(mut self, now: Now, replicas: &Replicas) -> Option<i64> {
+        let wall_ms = self.read_by(now, replicas).0;
+        (self.leap == Leap::WaitsForOperator).then(|| now.wall_ms.saturating_sub(wall_ms))
+    }
+
     /// The wall time to expire by, in ms. People are told of a leap.
     pub(super) fn read(&mut self, now: Now, replicas: &Replicas, out: &mut ShardOutputs) -> i64 {
         let (wall_ms, line) = self.read_by(now, replicas);

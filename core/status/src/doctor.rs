@@ -128,6 +128,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         if let Some(report) = &node.report {
             findings.extend(machine(node.id, report.vitals));
             findings.extend(given_up(node.id, &report.shards));
+            findings.extend(report.shards.unconfirmed_leap_ms.map(leap));
         }
     }
     findings.extend(crate::memory::findings(status));
@@ -448,6 +449,17 @@ fn certificates(id: Node, vitals: Vitals) -> Option<Finding> {
         ));
     }
     Some(Finding::ok(CHECK, message).warn_if(days < FEW_DAYS, RENEW))
+}
+
+fn leap(ahead_ms: i64) -> Finding {
+    Finding::warning(
+        "clocks",
+        format!(
+            "the clock has leapt {} s ahead, which would empty topics, so retention does not count that time",
+            ahead_ms / 1_000
+        ),
+        "Correct the clock. If it is right, run `chronik config set --broker-default chronik.clock.confirmed.ms=$(date +%s)000`.",
+    )
 }
 
 fn clocks(status: &ClusterStatus) -> Option<Finding> {

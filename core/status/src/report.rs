@@ -135,6 +135,9 @@ pub struct ShardsReport {
     /// Partitions for which the node sends clients elsewhere, because it can not tell whether it still leads.
     #[serde(default, skip_serializing_if = "is_default")]
     pub resigned: u64,
+    /// How far the clock is ahead of the time that retention goes by, while that waits for the operator (rule S8).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unconfirmed_leap_ms: Option<i64>,
     /// Logs that can not be read or written.
     pub failed_logs: u64,
     /// The first of them. Only the node itself knows them.
