@@ -13,7 +13,7 @@ use chronik_coordinator::{GroupRequest, GroupResponse};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC, PartitionAnswer, Permissions, error_code};
 use chronik_model::batch::partition_for_group;
 use chronik_model::rights::Operation;
-use chronik_model::{ErrorCode, PartitionIndex, TopicPartition};
+use chronik_model::{ErrorCode, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages::{GroupId, StrBytes};
 use chronik_security::authorizer::Resource;
@@ -125,13 +125,7 @@ pub(super) fn to_all(
     view: &ClusterView,
     request: &GroupRequest,
 ) -> Vec<(TopicPartition, Box<GroupRequest>)> {
-    let Ok(topic) = support::find_topic(view, TopicRef::Name(OFFSETS_TOPIC)) else {
-        return Vec::new();
-    };
-    let indexes = (0..).map(PartitionIndex).take(topic.partitions.len());
-    let led = indexes.filter_map(|index| support::led_partition(view, topic, index).ok());
-    led.map(|partition| (partition, Box::new(request.clone())))
-        .collect()
+    support::to_each_led(view, OFFSETS_TOPIC, request)
 }
 
 /// The lists of all coordinators as one, or why one is missing. A coordinator that is not here any more has nothing to add.

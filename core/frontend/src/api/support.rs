@@ -166,6 +166,21 @@ pub(super) fn topic_id_of(view: &ClusterView, name: &str) -> TopicId {
         .map_or(TopicId::ZERO, |topic| topic.id)
 }
 
+/// The request for each partition of a coordinator's topic that this broker leads.
+pub(super) fn to_each_led<T: Clone>(
+    view: &ClusterView,
+    topic: &str,
+    request: &T,
+) -> Vec<(TopicPartition, Box<T>)> {
+    let Ok(topic) = find_topic(view, TopicRef::Name(topic)) else {
+        return Vec::new();
+    };
+    let indexes = (0..).map(PartitionIndex).take(topic.partitions.len());
+    let led = indexes.filter_map(|index| led_partition(view, topic, index).ok());
+    led.map(|partition| (partition, Box::new(request.clone())))
+        .collect()
+}
+
 /// The topic that a request means.
 pub(crate) fn find_topic<'a>(
     view: &'a ClusterView,

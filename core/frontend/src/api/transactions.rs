@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_coordinator::{Producer, TxnRequest, TxnResponse};
 use chronik_messages::{ClusterView, PartitionAnswer, TRANSACTIONS_TOPIC, error_code};
 use chronik_model::batch::partition_for_group;
-use chronik_model::{ErrorCode, PartitionIndex, ProducerEpoch, ProducerId, TopicPartition};
+use chronik_model::{ErrorCode, ProducerEpoch, ProducerId, TopicPartition};
 use chronik_protocol::TopicRef;
 use chronik_protocol::messages as wire;
 
@@ -87,13 +87,7 @@ pub(super) fn to_all(
     view: &ClusterView,
     request: &TxnRequest,
 ) -> Vec<(TopicPartition, Box<TxnRequest>)> {
-    let Ok(topic) = support::find_topic(view, TopicRef::Name(TRANSACTIONS_TOPIC)) else {
-        return Vec::new();
-    };
-    let indexes = (0..).map(PartitionIndex).take(topic.partitions.len());
-    let led = indexes.filter_map(|index| support::led_partition(view, topic, index).ok());
-    led.map(|partition| (partition, Box::new(request.clone())))
-        .collect()
+    support::to_each_led(view, TRANSACTIONS_TOPIC, request)
 }
 
 /// The producer that a request names.
