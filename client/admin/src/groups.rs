@@ -1,6 +1,7 @@
 //! Consumer groups, share groups and streams groups.
 
 mod cancel;
+mod copies;
 mod describe;
 mod lag;
 mod offsets;
@@ -21,9 +22,11 @@ use serde::Serialize;
 
 use super::{Outcomes, outcome};
 pub use cancel::{Cancel, Cancelled};
+pub use copies::{Copier, CopyOutcome, RecordCopy};
 pub use describe::{Group, GroupMember, Position, describe};
 pub use lag::{GroupLag, Lags, lags};
 pub use offsets::{Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets, unread};
+pub(crate) use redrive::read_as;
 pub use redrive::{DeadLetter, DeadLetters, Redrive, Redriven, dead_letters};
 pub use reset::{Move, ResetTo, TopicSelection, reset, reset_each, reset_shared};
 pub use shared::{Records, Stored, Unfinished, has_started};

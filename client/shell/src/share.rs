@@ -88,6 +88,13 @@ impl ShareMember {
         })
     }
 
+    /// Makes it a relay, whose deliveries use up no attempts. Only for one that has not joined.
+    #[must_use]
+    pub fn relaying(mut self) -> Self {
+        self.id.insert_str(0, chronik_model::RELAY_PREFIX);
+        self
+    }
+
     /// Whether the group has given it partitions.
     #[must_use]
     pub const fn is_assigned(&self) -> bool {

@@ -303,7 +303,7 @@ pub enum GroupCommand {
     ResetOffsets(GroupResetArgs),
     /// Keep a share group from getting some records; without --execute, check that it can be done.
     Cancel(crate::group::CancelArgs),
-    /// Copy the records behind the dead letters of a share group to a topic; without --execute, count them.
+    /// Copy the records that a share group has given up, or has dead letters of, back to their topics; without --execute, count them.
     Redrive(RedriveArgs),
     /// Copy each record to another topic when it is due in a share group, so that any consumer gets delayed records.
     Relay(RelayArgs),
@@ -355,12 +355,15 @@ pub struct RedriveArgs {
     /// Also take the dead letters that an earlier redrive has taken.
     #[arg(short = 'b', long)]
     pub from_beginning: bool,
-    /// Only the records with this key. Such a run does not remember what it has taken.
+    /// Only the records with this key.
     #[arg(short, long)]
     pub key: Option<String>,
-    /// Only the records that were given up since this time, like 2h or 2026-03-01T12:30. Such a run does not remember what it has taken.
+    /// Only the records that were given up since this time, like 2h or 2026-03-01T12:30.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = parse_time_ms)]
     pub since: Option<i64>,
+    /// Also copy the MIXED offsets, although the group has finished or cancelled some of them.
+    #[arg(long)]
+    pub with_finished: bool,
     /// Do it.
     #[arg(long)]
     pub execute: bool,

@@ -128,21 +128,34 @@ fn redrive(args: &RedriveArgs, client: &mut Client) -> ClientResult<Output> {
         from_beginning: args.from_beginning,
         key: args.key.clone().map(String::into_bytes),
         since_ms: args.since,
+        with_finished: args.with_finished,
         execute: args.execute,
     };
     let counts = redrive.run(client)?;
     if counts.iter().any(|it| it.later > 0) {
         warn(
-            "some dead letters are left. Run the command again for each of their topics, with --topic TOPIC --to TOPIC. For another target, wait until the group has finished the records before theirs",
+            "some dead letters are left. Run the command again for each of their topics, with --topic TOPIC --to TOPIC. For another target, wait until the group has finished the records before theirs. Without --key and --since, a run may take more",
         );
     }
+    if counts.iter().any(|it| it.mixed > 0) {
+        warn(
+            "the group has given up too many scattered records to tell the oldest from their neighbours. --with-finished copies all of them, up to the group's start offset",
+        );
+    }
+    let refusal = counts.iter().find_map(|it| it.refusal.as_ref());
+    let failure = refusal.map(|it| {
+        ClientError::No(format!(
+            "{it}. The REFUSED records are left for a later run"
+        ))
+    });
     if let Some(delay_ms) = redrive.delay_ms(client) {
         let (group, delay) = (&args.group, age(delay_ms));
         warn(&format!(
             "a copy has the present time, so in group {group} it waits for {delay} again (chronik.share.delay.ms)"
         ));
     }
-    Ok(Output::from(Table::of(&counts)).note_if(!args.execute, DRY_RUN))
+    let output = Output::from(Table::of(&counts)).note_if(!args.execute, DRY_RUN);
+    Ok(output.failing(failure))
 }
 
 /// An empty list of records would say that none is stuck.

@@ -1,14 +1,12 @@
 //! `group relay`: a member of a share group with a delay that copies each record to another topic when it is due.
 //!
-//! It accepts a record only when the copy is written. It never releases one that it could not write, because the group would
-//! give that up after a few attempts: it renews the lock and tries again.
+//! It accepts a record only when the copy is written. It renews the lock of one that it could not write, and tries again.
 
-mod copying;
 mod settings;
 
 use std::time::{Duration, Instant};
 
-use chronik_admin::groups::ResetTo;
+use chronik_admin::groups::{Copier, CopyOutcome, RecordCopy, ResetTo};
 use chronik_client::{
     Client, ClientError, ClientResult, IfMissing, Lent, ShareMember, parse_topic, system,
 };
@@ -23,7 +21,6 @@ use crate::args::{GlobalArgs, parse_non_empty};
 use crate::consume::share::{acknowledgements, each_acquired, start_at};
 use crate::output::{tell, warn};
 use crate::stop;
-use copying::{Job, Outcome, copy};
 use settings::Settings;
 
 /// While it holds so many records, or so many bytes of them, it fetches no more.
@@ -73,6 +70,15 @@ struct Delivery {
     next_attempt: Instant,
 }
 
+/// A record that the relay holds.
+struct Job {
+    copy: RecordCopy,
+    /// The user knows of its refusal.
+    is_told: bool,
+    /// It was refused, and is to become a dead letter.
+    is_rejected: bool,
+}
+
 /// Runs until a signal, the count, or a failure that does not pass.
 pub(crate) fn run(args: &RelayArgs, client: &mut Client, globals: &GlobalArgs) -> ClientResult<()> {
     let (group, from, to) = (&args.group, &args.from, &args.to);
@@ -102,7 +108,7 @@ pub(crate) fn run(args: &RelayArgs, client: &mut Client, globals: &GlobalArgs) -
         Client::for_brokers(globals.brokers.clone(), timeout).with_login(client.login().clone());
     let mut relay = Relay {
         args,
-        member: ShareMember::new(&mut client, group, from)?,
+        member: ShareMember::new(&mut client, group, from)?.relaying(),
         client,
         held: Vec::new(),
         relayed: 0,
@@ -156,7 +162,7 @@ impl Relay<'_> {
 
     /// A fetch for no records still keeps the member in its group.
     fn fetch(&mut self) -> ClientResult<Vec<Lent>> {
-        let held_bytes: usize = self.held_jobs().map(|it| it.record.size_bytes()).sum();
+        let held_bytes: usize = self.held_jobs().map(|it| it.copy.record.size_bytes()).sum();
         let room = (self.left().min(MAX_RECORDS)).saturating_sub(self.held_jobs().count() as u64);
         let room = if held_bytes < MAX_HELD_BYTES { room } else { 0 };
         let (wanted, pause) = (i32::try_from(room).unwrap_or(1), self.pause());
@@ -176,24 +182,31 @@ impl Relay<'_> {
         let RelayArgs {
             group, from, to, ..
         } = self.args;
-        if let Err(error) = copy(&mut self.client, to, &mut delivery.jobs, deadline) {
+        let copier = Copier {
+            from: (from, delivery.lent.partition),
+            to,
+            keeps: |_| true,
+            deadline: Some(deadline),
+        };
+        let copies = delivery.jobs.iter_mut().map(|it| &mut it.copy);
+        if let Err(error) = copier.copy(&mut self.client, copies.collect()) {
             self.warn_once(format!(
                 "{error}. The relay holds the records, and tries again"
             ));
         }
         delivery.next_attempt = Instant::now() + self.pause();
-        let is_refused = |it: &Job| matches!(it.outcome, Outcome::Refused(_));
+        let is_refused = |it: &Job| matches!(it.copy.outcome, CopyOutcome::Refused(_));
         let has_dead_letters = delivery.jobs.iter().any(is_refused)
             && Settings::read(&mut self.client, group).is_ok_and(|it| it.has_dead_letters());
         for job in &mut delivery.jobs {
-            let Outcome::Refused(error) = &job.outcome else {
+            let CopyOutcome::Refused(error) = &job.copy.outcome else {
                 continue;
             };
-            let (index, offset) = (delivery.lent.partition.0, job.record.view().offset);
+            let (index, offset) = (delivery.lent.partition.0, job.copy.record.view().offset);
             let what = format!("{from} [{index}] offset {offset}: {error}");
             if has_dead_letters {
                 warn(&format!("{what}. The record becomes a dead letter"));
-                job.outcome = Outcome::Rejected;
+                job.is_rejected = true;
             } else if !job.is_told {
                 warn(&format!(
                     "{what}. The relay holds the record until {to} takes it, or group {group} has an errors.deadletterqueue.topic.name"
@@ -206,7 +219,10 @@ impl Relay<'_> {
     /// Leaves the delivery with the records that the member still holds.
     fn acknowledge(&mut self, delivery: &mut Delivery) -> ClientResult<()> {
         let Delivery { lent, jobs, .. } = delivery;
-        let kinds = Vec::from_iter(jobs.iter().map(|it| (it.record.view().offset.0, kind(it))));
+        let kinds = Vec::from_iter(
+            jobs.iter()
+                .map(|it| (it.copy.record.view().offset.0, kind(it))),
+        );
         let runs = acknowledgements(lent, &kinds, i64::MAX);
         let count = |kind| kinds.iter().filter(|it| it.1 == kind).count() as u64;
         self.relayed += count(ACCEPT);
@@ -220,7 +236,7 @@ impl Relay<'_> {
             ));
         }
         jobs.retain(|it| is_confirmed && kind(it) == RENEW);
-        let offsets = jobs.iter().map(|it| it.record.view().offset.0);
+        let offsets = jobs.iter().map(|it| it.copy.record.view().offset.0);
         lent.acquired = Vec::from_iter(offsets.map(|offset| AcquiredRecords {
             first_offset: offset,
             last_offset: offset,
@@ -267,8 +283,8 @@ impl Delivery {
         let mut jobs = Vec::new();
         each_acquired(topic, &lent, scratch, &mut |record, _| {
             jobs.push(Job {
-                record: OwnedRecord::from(record),
-                outcome: Outcome::Unwritten,
+                copy: OwnedRecord::from(record).into(),
+                is_rejected: false,
                 is_told: false,
             });
             Ok(true)
@@ -284,9 +300,9 @@ impl Delivery {
 
 /// The acknowledgement that a job gets now.
 const fn kind(job: &Job) -> i8 {
-    match job.outcome {
-        Outcome::Written => ACCEPT,
-        Outcome::Rejected => REJECT,
-        Outcome::Unwritten | Outcome::Refused(_) => RENEW,
+    match job.copy.outcome {
+        CopyOutcome::Written => ACCEPT,
+        CopyOutcome::Refused(_) if job.is_rejected => REJECT,
+        CopyOutcome::Unwritten | CopyOutcome::Refused(_) => RENEW,
     }
 }

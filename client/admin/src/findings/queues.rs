@@ -1,5 +1,7 @@
 //! What `doctor` finds of share groups. A cluster without any has no finding.
 
+mod holds;
+
 use chronik_client::{Client, IfMissing, calls, is_unknown_topic, now_ms};
 use chronik_model::{ErrorCode, TopicName};
 use chronik_status::Finding;
@@ -109,7 +111,15 @@ fn of_losses(group: &Group) -> Vec<Finding> {
     // Below feature version 3 a loss has no time.
     let recent = stored.filter(|it| it.last_loss_ms.is_none_or(|at| at > now_ms() - RECENT_MS));
     let sum = |count: fn(&Stored) -> u64| recent.clone().map(count).fold(0, u64::saturating_add);
-    let (given_up, expired) = (sum(|it| it.given_up), sum(|it| it.expired));
+    let given_up = sum(|it| if it.kept.is_some() { 0 } else { it.given_up });
+    let (kept, expired) = (sum(kept_records), sum(|it| it.expired));
+    if kept > 0 {
+        findings.push(Finding::warning(
+            CHECK,
+            format!("share group {name} has given up {kept} records that used up their attempts"),
+            "Find out why its members fail. Before retention deletes the records, run them again with: chronik group redrive GROUP",
+        ));
+    }
     if given_up > 0 {
         findings.push(Finding::warning(
             CHECK,
@@ -127,6 +137,13 @@ fn of_losses(group: &Group) -> Vec<Finding> {
     findings
 }
 
+/// How many given-up records no redrive has taken.
+fn kept_records(stored: &Stored) -> u64 {
+    let spans = stored.kept.iter().flat_map(|it| &it.spans);
+    let offsets = spans.map(|(first, end)| end.0.abs_diff(first.0));
+    offsets.fold(0, u64::saturating_add).min(stored.given_up)
+}
+
 /// Looks at the topics of a group with a delay, as far as the caller may read their settings.
 fn of_delay(client: &mut Client, group: &Group) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -141,56 +158,37 @@ fn of_delay(client: &mut Client, group: &Group) -> Vec<Finding> {
             continue;
         };
         let entries = configs::entries(client, &ConfigResource::Topic(topic.clone()), &[]);
-        for (risk, advice) in risks(&entries.unwrap_or_default(), delay_ms) {
-            let message = format!(
-                "share group {} has a delay, and {topic} {risk}",
-                group.group
-            );
-            findings.push(Finding::warning(CHECK, message, advice));
+        let entries = entries.unwrap_or_default();
+        let held = (&topic, partitions);
+        findings.extend(holds::examine(client, &group.group, held, &entries));
+        if leaves_disk_early(&entries, delay_ms) {
+            findings.push(Finding::warning(
+                CHECK,
+                format!("share group {} has a delay, and {topic} keeps records on disk for less than the longest delay, so some come late, from object storage", group.group),
+                "Raise local.retention.ms of the topic above its message.timestamp.after.max.ms plus the group's chronik.share.delay.ms.",
+            ));
         }
     }
     findings
 }
 
-/// What the settings of a topic do to records that wait, and the advice for each.
-fn risks(entries: &[ConfigEntry], delay_ms: i64) -> Vec<(&'static str, &'static str)> {
-    let text = |key: &str| {
-        let entry = entries.iter().find(|it| it.key == key);
-        entry.and_then(|it| it.value.as_deref()).unwrap_or_default()
-    };
-    let limit = |key: &str| text(key).parse::<i64>().ok().filter(|it| *it >= 0);
-    let deletes = text("cleanup.policy").contains("delete");
-    // Retention counts from the timestamp, but local retention from the write at the latest.
-    let ahead_ms = limit("message.timestamp.after.max.ms")
-        .filter(|_| text("message.timestamp.type") == "CreateTime");
+/// Whether some records come from the bucket when they are due.
+fn leaves_disk_early(entries: &[ConfigEntry], delay_ms: i64) -> bool {
+    // Local retention counts from the write at the latest.
+    let ahead_ms = limit(entries, "message.timestamp.after.max.ms")
+        .filter(|_| text(entries, "message.timestamp.type") == "CreateTime");
     let longest_ms = delay_ms.saturating_add(ahead_ms.unwrap_or(0));
-    let is_tiered = text("remote.storage.enable") == "true";
-    let all = [
-        (
-            text("cleanup.policy").contains("compact"),
-            "is compacted, so a newer record with the same key can remove one that waits",
-            "Unless you mean that, set cleanup.policy=delete on the topic.",
-        ),
-        (
-            deletes && limit("retention.bytes").is_some(),
-            "has retention.bytes, which can delete records that wait",
-            "Set retention.bytes=-1 on the topic, and limit it by retention.ms.",
-        ),
-        (
-            deletes && limit("retention.ms").is_some_and(|it| it <= delay_ms),
-            "deletes records before they are due",
-            "Raise retention.ms of the topic well above chronik.share.delay.ms of the group.",
-        ),
-        (
-            is_tiered && limit("local.retention.ms").is_some_and(|it| it < longest_ms),
-            "keeps records on disk for less than the longest delay, so some come late, from object storage",
-            "Raise local.retention.ms of the topic above its message.timestamp.after.max.ms plus the group's chronik.share.delay.ms.",
-        ),
-    ];
-    all.iter()
-        .filter(|it| it.0)
-        .map(|it| (it.1, it.2))
-        .collect()
+    text(entries, "remote.storage.enable") == "true"
+        && limit(entries, "local.retention.ms").is_some_and(|it| it < longest_ms)
+}
+
+fn text<'a>(entries: &'a [ConfigEntry], key: &str) -> &'a str {
+    let entry = entries.iter().find(|it| it.key == key);
+    entry.and_then(|it| it.value.as_deref()).unwrap_or_default()
+}
+
+fn limit(entries: &[ConfigEntry], key: &str) -> Option<i64> {
+    text(entries, key).parse().ok().filter(|it| *it >= 0)
 }
 
 fn of_oldest(group: &Group, position: &Position, age_ms: i64) -> Finding {
@@ -281,7 +279,7 @@ mod tests {
                 read_only: false,
                 counts: None,
             });
-            risks(&entries, 100).len()
+            u8::from(leaves_disk_early(&entries, 100))
         };
         assert_eq!(
             ["999", "1000", "-2"].map(|it| count("CreateTime", it)),

@@ -1,4 +1,4 @@
-//! Copies the records that the dead letters of a share group stand for, each to its own topic or all to one.
+//! Copies the records that a share group has given up, or that its dead letters stand for, each to its own topic or all to one.
 //!
 //! A consumer group keeps which dead letters are [`Taken`]. That is stored only after the copies are written, so a failure
 //! may repeat some copies and loses none.
@@ -6,11 +6,10 @@
 //! Any producer can write what looks like a dead letter. So the group's state decides which originals are copied: only a
 //! user with Read on a topic can give a group a start offset there, or move it.
 //!
-//! A copy has the present time. With that of its original, retention could delete it at once.
-//!
 //! It copies because a finished record cannot become available again: its state has merged with
 //! that of its neighbours.
 
+mod given_up;
 mod letters;
 mod taken;
 
@@ -19,10 +18,10 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chronik_client::{
-    Client, ClientError, ClientResult, Fetched, Isolation, NewRecord, Reader, WriteOptions, Writer,
+    Client, ClientError, ClientResult, Fetched, Isolation, Reader, call_coordinator, check,
     described, list_offset, parse_offset, parse_partition, parse_topic,
 };
-use chronik_client_core::calls::{CommittedOffset, EARLIEST, IfMissing, LATEST};
+use chronik_client_core::calls::{self, CommittedOffset, EARLIEST, IfMissing, LATEST};
 use chronik_model::batch::{
     Aborted, BatchError, Header, OwnedRecord, RecordView, batches, records,
 };
@@ -31,8 +30,7 @@ use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use self::taken::Taken;
-use super::reset::commit_offsets;
-use super::{shared, stored_offsets};
+use super::{Copier, CopyOutcome, RecordCopy, shared, stored_offsets};
 use crate::configs::{self, ConfigResource};
 pub use letters::{DeadLetter, DeadLetters, dead_letters};
 
@@ -62,12 +60,14 @@ pub struct Redrive {
     pub key: Option<Vec<u8>>,
     /// Takes only the dead letters that were written from this time on, in milliseconds since 1970.
     pub since_ms: Option<i64>,
+    /// Also takes the spans in which given-up records are mixed with finished ones.
+    pub with_finished: bool,
     /// Otherwise it only counts.
     pub execute: bool,
 }
 
 described! {
-    /// What became of the dead letters from one partition.
+    /// What became of the given-up records and the dead letters from one partition.
     #[derive(Debug, Default, Serialize)]
     pub struct Redriven {
         /// The topic that the group has read.
@@ -82,6 +82,13 @@ described! {
         pub missing: u64,
         /// Dead letters that are left for a later run, such as those of which only a copy is there, if no target is named.
         pub later: u64,
+        /// Records that the target does not take. They are left too.
+        pub refused: u64,
+        /// Offsets that are left because the group no longer knows which of them it has given up.
+        pub mixed: u64,
+        /// Why the last record was refused. It is not in the JSON.
+        #[serde(skip)]
+        pub refusal: Option<String>,
     }
 }
 
@@ -93,10 +100,21 @@ struct Run<'a> {
     redrive: &'a Redrive,
     client: &'a mut Client,
     originals: Originals,
-    /// By their target, each with its partition if it keeps that.
-    pending: BTreeMap<TopicName, Vec<(Option<PartitionIndex>, OwnedRecord)>>,
+    pending: BTreeMap<Source, Vec<Pending>>,
     pending_bytes: usize,
+    /// The offsets of those that have left `pending` without a copy.
+    unwritten: Vec<Offset>,
+    /// It ends the run, once the progress is stored.
+    failure: Option<ClientError>,
     counts: BTreeMap<Source, Redriven>,
+}
+
+/// A record that is not copied yet.
+struct Pending {
+    /// Of its dead letter, or else its own.
+    offset: Offset,
+    is_original: bool,
+    copy: RecordCopy,
 }
 
 /// Reads the records that dead letters name.
@@ -118,11 +136,6 @@ impl Redrive {
         Ok((parse_partition(index)?, parse_offset(offset)?))
     }
 
-    /// Whether it stores what it has taken. A key or a time may select too many scattered dead letters for that.
-    const fn remembers(&self) -> bool {
-        self.key.is_none() && self.since_ms.is_none()
-    }
-
     /// How long the copies wait before the group gets them. `None` if they do not, or that is not known.
     pub fn delay_ms(&self, client: &mut Client) -> Option<i64> {
         let resource = ConfigResource::Group(self.group.clone());
@@ -132,20 +145,44 @@ impl Redrive {
         (delay_ms > 0 && self.to.as_ref().is_none_or(reads)).then_some(delay_ms)
     }
 
-    /// Takes the dead letters that are there at the start.
+    /// Takes the given-up records and the dead letters that are there at the start.
     ///
     /// # Errors
-    /// Those of [`Client::call`] and [`Writer::send_next`]; [`ClientError::Usage`] without a topic of dead letters;
+    /// Those of [`Client::call`] and [`Copier::copy`]; [`ClientError::Usage`] if the group has neither of the two;
     /// [`ClientError::Refused`] if neither a share group nor a dead letter has the name of the group.
     pub fn run(&self, client: &mut Client) -> ClientResult<Vec<Redriven>> {
-        let from = (self.from.clone()).map_or_else(|| letters_topic(client, &self.group), Ok)?;
-        if self.to.as_ref() == Some(&from) {
+        let mut given_up = shared::starts(client, &self.group)?;
+        let takes_given_up = self.from.is_none() && self.dead_letter.is_none();
+        given_up.retain(|(_, (_, stored))| takes_given_up && stored.kept.is_some());
+        let from = match (self.from.clone()).map_or_else(|| letters_topic(client, &self.group), Ok)
+        {
+            Err(ClientError::Usage(_)) if !given_up.is_empty() => None,
+            from => Some(from?),
+        };
+        for name in self.to.iter().chain(&self.topic) {
+            client.topic(name, IfMissing::Fail)?;
+        }
+        if let Some(from) = &from {
+            self.check_letters(client, from)?;
+        }
+        let mut run = Run::new(self, client)?;
+        for (it, (_, stored)) in given_up {
+            run.take_given_up((&(it.topic, it.partition), Offset(it.offset)), &stored)?;
+        }
+        if let Some(from) = &from {
+            run.take_letters(from)?;
+        }
+        Ok(run.counts.into_values().collect())
+    }
+
+    fn check_letters(&self, client: &mut Client, from: &TopicName) -> ClientResult<()> {
+        if self.to.as_ref() == Some(from) {
             return Err(ClientError::Usage(format!(
                 "{from} has the dead letters. Name another topic with --to"
             )));
         }
-        for name in self.to.iter().chain(&self.topic) {
-            client.topic(name, IfMissing::Fail)?;
+        if shared::ask(client, &self.group)?.is_some() {
+            return Ok(());
         }
         // Dead letters outlive their group.
         let survey = Self {
@@ -157,47 +194,54 @@ impl Redrive {
             execute: false,
             ..self.clone()
         };
-        if shared::ask(client, &self.group)?.is_none() && survey.take(client, &from)?.is_empty() {
+        let mut run = Run::new(&survey, client)?;
+        run.take_letters(from)?;
+        if run.counts.is_empty() {
             let what = format!("redrive group {}", self.group);
             let why = format!("No share group has this name, and no dead letter in {from}");
             let code = ErrorCode::GroupIdNotFound.code();
             return Err(ClientError::refused(what, code, Some(&why)));
         }
-        self.take(client, &from)
+        Ok(())
     }
+}
 
-    fn take(&self, client: &mut Client, from: &TopicName) -> ClientResult<Vec<Redriven>> {
-        let stored = match self.from_beginning && !(self.execute && self.remembers()) {
-            true => Vec::new(),
-            false => stored_offsets(client, &progress_group(&self.group))?,
-        };
-        let parts = parts(client, from, &stored)?;
-        let mut run = Run {
-            redrive: self,
-            originals: Originals::of(client, &self.group)?,
+impl<'a> Run<'a> {
+    fn new(redrive: &'a Redrive, client: &'a mut Client) -> ClientResult<Self> {
+        Ok(Self {
+            redrive,
+            originals: Originals::of(client, &redrive.group)?,
             client,
             pending: BTreeMap::new(),
             pending_bytes: 0,
+            unwritten: Vec::new(),
+            failure: None,
             counts: BTreeMap::new(),
+        })
+    }
+
+    fn take_letters(&mut self, from: &TopicName) -> ClientResult<()> {
+        let redrive = self.redrive;
+        let stored = match redrive.from_beginning && !redrive.execute {
+            true => Vec::new(),
+            false => stored_offsets(self.client, &progress_group(&redrive.group))?,
         };
-        for (index, mut offsets, taken) in parts {
-            if !self.from_beginning {
+        for (index, mut offsets, taken) in parts(self.client, from, &stored)? {
+            if !redrive.from_beginning {
                 offsets.start = taken.first_left();
             }
-            match self.dead_letter {
+            match redrive.dead_letter {
                 Some((only, at)) if only == index && offsets.contains(&at) => {
-                    offsets = at..at.next()
+                    offsets = at..at.next();
                 }
                 Some(_) => continue,
                 None => {}
             }
-            run.take_partition((from, index), offsets, taken)?;
+            self.take_partition((from, index), offsets, taken)?;
         }
-        Ok(run.counts.into_values().collect())
+        Ok(())
     }
-}
 
-impl Run<'_> {
     fn take_partition(
         &mut self,
         (topic, index): (&TopicName, PartitionIndex),
@@ -215,34 +259,43 @@ impl Run<'_> {
                 };
                 let is_done = !redrive.from_beginning && taken.contains(letter.offset);
                 let has_room = taken.has_room_for(since);
-                if !is_done && !self.take(&letter, origin, has_room)? {
-                    since = letter.offset.next();
-                } else if redrive.remembers() {
+                if is_done || self.take(&letter, origin, has_room) {
                     taken.add(since..letter.offset.next());
+                } else {
+                    since = letter.offset.next();
                 }
             }
             next = behind;
-            if redrive.execute {
-                self.write()?;
+            if taken.reaches(since) {
+                taken.add(since..next);
             }
-            if redrive.execute && redrive.remembers() {
-                if taken.reaches(since) {
-                    taken.add(since..next);
-                }
-                let place = CommittedOffset {
-                    topic: topic.to_string(),
-                    partition: index.0,
-                    offset: taken.first_left().0,
-                    metadata: taken.metadata(),
-                };
-                commit_offsets(&progress_group(&redrive.group), &[place], self.client)?;
+            for offset in self.write_rest() {
+                taken.remove(offset);
+                since = since.max(offset.next());
             }
+            let stored = match redrive.execute {
+                true => store(self.client, &redrive.group, (topic, index), &taken),
+                false => Ok(()),
+            };
+            self.failure.take().map_or(stored, Err)?;
         }
         Ok(())
     }
 
-    /// `false` if the dead letter is left. Without `has_room`, nobody could remember that it was taken.
-    fn take(
+    /// `false` if the dead letter is left, as all are after a failure.
+    fn take(&mut self, letter: &RecordView<'_>, origin: (Source, Offset), has_room: bool) -> bool {
+        if self.failure.is_some() {
+            return false;
+        }
+        self.try_take(letter, origin, has_room)
+            .unwrap_or_else(|error| {
+                self.failure = Some(error);
+                false
+            })
+    }
+
+    /// Without `has_room`, nobody could remember that it was taken.
+    fn try_take(
         &mut self,
         letter: &RecordView<'_>,
         (source, offset): (Source, Offset),
@@ -257,10 +310,9 @@ impl Run<'_> {
         {
             return Ok(false);
         }
-        let to = redrive.to.as_ref().unwrap_or(&source.0).clone();
-        let own_partition = (to == source.0).then_some(PartitionIndex(source.1));
         // A copy in its own topic gets no new reader.
-        let is_given = own_partition.is_some() || self.originals.is_finished(&source, offset);
+        let is_given = redrive.to.as_ref().is_none_or(|it| *it == source.0)
+            || self.originals.is_finished(&source, offset);
         let original = self
             .originals
             .find(self.client, letter, (&source, offset))?;
@@ -269,67 +321,85 @@ impl Run<'_> {
         if (original.as_ref()).is_some_and(|it| has_other_key(&it.view())) {
             return Ok(false);
         }
-        let counts = self
-            .counts
-            .entry(source)
-            .or_insert_with_key(|(topic, partition)| Redriven {
-                topic: topic.to_string(),
-                partition: *partition,
-                ..Redriven::default()
-            });
         let may_wait = match original {
             Some(_) => !is_given,
             // Whoever imitates a dead letter must not choose both a record and its topic.
             None => has_copy && redrive.to.is_none(),
         };
-        if may_wait || (redrive.remembers() && !has_room) {
-            counts.later += 1;
+        if may_wait || !has_room {
+            self.counts_of(&source).later += 1;
             return Ok(false);
         }
-        let (partition, record) = match original {
-            Some(original) => {
-                counts.originals += 1;
-                (own_partition, original)
-            }
+        match original {
+            Some(original) => self.push(source, letter.offset, (original, true)),
             None if has_copy => {
-                counts.copies += 1;
-                (None, OwnedRecord::from(letter))
+                self.push(source, letter.offset, (OwnedRecord::from(letter), false))
             }
-            None => {
-                counts.missing += 1;
-                return Ok(true);
-            }
-        };
-        if redrive.execute {
-            self.pending_bytes += record.size_bytes();
-            self.pending
-                .entry(to)
-                .or_default()
-                .push((partition, record));
-        }
-        if self.pending_bytes >= PENDING_BYTES {
-            self.write()?;
+            None => self.counts_of(&source).missing += 1,
         }
         Ok(true)
     }
 
-    fn write(&mut self) -> ClientResult<()> {
-        self.pending_bytes = 0;
-        for (to, records) in std::mem::take(&mut self.pending) {
-            let mut writer = Writer::new(self.client, &to, WriteOptions::default())?;
-            for (partition, record) in &records {
-                let record = record.view();
-                writer.add(&NewRecord {
-                    key: record.key,
-                    value: record.value,
-                    headers: &Vec::from_iter(own_headers(&record)),
-                    timestamp_ms: None,
-                    partition: *partition,
-                })?;
-            }
-            while writer.send_next()?.is_some() {}
+    fn counts_of(&mut self, source: &Source) -> &mut Redriven {
+        let counts = self.counts.entry(source.clone());
+        counts.or_insert_with_key(|(topic, partition)| Redriven {
+            topic: topic.to_string(),
+            partition: *partition,
+            ..Redriven::default()
+        })
+    }
+
+    fn push(&mut self, source: Source, offset: Offset, (record, is_original): (OwnedRecord, bool)) {
+        self.pending_bytes += record.size_bytes();
+        self.pending.entry(source).or_default().push(Pending {
+            offset,
+            is_original,
+            copy: record.into(),
+        });
+        if self.pending_bytes >= PENDING_BYTES {
+            self.write();
         }
-        Ok(())
+    }
+
+    /// Returns the offsets of all records that have got no copy since the last call.
+    fn write_rest(&mut self) -> Vec<Offset> {
+        self.write();
+        std::mem::take(&mut self.unwritten)
+    }
+
+    fn write(&mut self) {
+        self.pending_bytes = 0;
+        for (source, mut records) in std::mem::take(&mut self.pending) {
+            let copier = Copier {
+                from: (&source.0, PartitionIndex(source.1)),
+                to: self.redrive.to.as_ref().unwrap_or(&source.0),
+                keeps: is_own_header,
+                deadline: None,
+            };
+            if self.redrive.execute && self.failure.is_none() {
+                let copies = records.iter_mut().map(|it| &mut it.copy);
+                self.failure = copier.copy(self.client, copies.collect()).err();
+            }
+            for it in records {
+                self.count(&source, it);
+            }
+        }
+    }
+
+    fn count(&mut self, source: &Source, pending: Pending) {
+        let execute = self.redrive.execute;
+        let counts = self.counts_of(source);
+        match pending.copy.outcome {
+            CopyOutcome::Refused(error) => {
+                (counts.refused, counts.refusal) = (counts.refused + 1, Some(error.to_string()));
+                self.unwritten.push(pending.offset);
+            }
+            CopyOutcome::Unwritten if execute => self.unwritten.push(pending.offset),
+            CopyOutcome::Unwritten | CopyOutcome::Written => match pending.is_original {
+                true => counts.originals += 1,
+                false => counts.copies += 1,
+            },
+        }
     }
 }
 
@@ -384,16 +454,38 @@ fn progress_group(group: &str) -> String {
     format!("{group}.redrive")
 }
 
+/// Commits what is taken of a partition of dead letters.
+fn store(
+    client: &mut Client,
+    group: &str,
+    (topic, index): (&TopicName, PartitionIndex),
+    taken: &Taken,
+) -> ClientResult<()> {
+    let place = CommittedOffset {
+        topic: topic.to_string(),
+        partition: index.0,
+        offset: taken.first_left().0,
+        metadata: taken.metadata(),
+    };
+    let group = progress_group(group);
+    let call = calls::commit_offsets_for_good(&group, &[place]);
+    let failed = call_coordinator(client, &group, &call, Vec::clone)?;
+    let what = format!("store what is redriven in group {group}");
+    check(failed.first().copied().unwrap_or(0), None, what)
+}
+
+fn setting(client: &mut Client, group: &str, key: &str) -> ClientResult<Option<String>> {
+    let resource = ConfigResource::Group(group.to_owned());
+    let mut entries = configs::entries(client, &resource, &[])?.into_iter();
+    Ok(entries.find(|it| it.key == key).and_then(|it| it.value))
+}
+
 /// The topic that the settings of a group name for its dead letters.
 fn letters_topic(client: &mut Client, group: &str) -> ClientResult<TopicName> {
-    let resource = ConfigResource::Group(group.to_owned());
-    let entries = configs::entries(client, &resource, &[])?.into_iter();
-    let mut values = entries
-        .filter(|it| it.key == TOPIC_KEY)
-        .filter_map(|it| it.value);
-    values.find_map(|it| parse_topic(&it).ok()).ok_or_else(|| {
+    let name = setting(client, group, TOPIC_KEY)?;
+    name.and_then(|it| parse_topic(&it).ok()).ok_or_else(|| {
         ClientError::Usage(format!(
-            "group {group} has no {TOPIC_KEY}. Name the topic of its dead letters with --from"
+            "group {group} keeps no given-up records, and has no {TOPIC_KEY}. Name the topic of its dead letters with --from"
         ))
     })
 }
@@ -432,12 +524,13 @@ fn read_letters(
 
 /// Whether a dead letter has the key, value and headers of its record.
 fn has_copy(letter: &RecordView<'_>) -> bool {
-    letter.key.is_some() || letter.value.is_some() || own_headers(letter).next().is_some()
+    let mut headers = letter.headers;
+    letter.key.is_some() || letter.value.is_some() || headers.any(|it| is_own_header(&it))
 }
 
-/// The headers of a record, without those that the broker gives a dead letter.
-fn own_headers<'a>(record: &RecordView<'a>) -> impl Iterator<Item = Header<'a>> + use<'a> {
-    (record.headers).filter(|it| !it.key.starts_with(HEADER_PREFIX))
+/// Whether it is none of those that the broker gives a dead letter.
+fn is_own_header(header: &Header<'_>) -> bool {
+    !header.key.starts_with(HEADER_PREFIX)
 }
 
 /// The text of a dead letter's header, by its name without the prefix.
@@ -466,7 +559,7 @@ fn read(
 
 /// The records from the batch with an offset on, about [`PENDING_BYTES`] of them, and the offset behind them. `None` if the
 /// partition has nothing there.
-pub(super) fn read_as(
+pub(crate) fn read_as(
     client: &mut Client,
     (topic, index): (&TopicName, PartitionIndex),
     offset: Offset,

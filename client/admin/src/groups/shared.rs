@@ -9,14 +9,16 @@ use chronik_client::{
 };
 use chronik_client_core::Target;
 use chronik_client_core::calls::{self, IfMissing, wire_group};
-use chronik_model::{ErrorCode, NodeId, Offset, PartitionIndex, TopicName, TopicPartition};
+use chronik_model::{
+    ErrorCode, GivenUpSpans, NodeId, Offset, PartitionIndex, TopicName, TopicPartition,
+};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::ShareGroupDescribeRequest;
 use chronik_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::shares::{
-    Details, DetailsResponse, Field, RangeState, RecordRange, SUMMARY_TAG, SharedPartition,
-    SharesRequest, SharesResponse, SummaryTag,
+    Details, DetailsResponse, Field, GIVEN_UP_TAG, RangeState, RecordRange, SUMMARY_TAG,
+    SharedPartition, SharesRequest, SharesResponse, SummaryTag,
 };
 use chronik_protocol::share::DescribedPartition;
 use serde::Serialize;
@@ -42,6 +44,9 @@ described! {
         pub expired: u64,
         /// When one of those two counts rose last, in ms since 1970.
         pub last_loss_ms: Option<i64>,
+        /// Which of the given-up records a redrive can bring back, from feature version 4 on. It is not in the JSON.
+        #[serde(skip)]
+        pub kept: Option<GivenUpSpans>,
         /// The group's delay. It is not in the JSON.
         #[serde(skip)]
         pub delay_ms: Option<i64>,
@@ -233,6 +238,7 @@ pub(super) fn stored(partition: &DescribedPartition) -> Stored {
         given_up: summary.given_up,
         expired: summary.expired,
         last_loss_ms: summary.last_loss_ms,
+        kept: (partition.tags.get(&GIVEN_UP_TAG)).and_then(|it| GivenUpSpans::decode(it).ok()),
         delay_ms,
         first_unfinished: Some(summary.first_unfinished.0),
     }

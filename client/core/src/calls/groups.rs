@@ -207,6 +207,17 @@ pub fn commit_offsets(
     })
 }
 
+/// The same from outside the group, for offsets that never expire. Only the versions up to 4 can say so.
+pub fn commit_offsets_for_good(
+    group: &str,
+    offsets: &[CommittedOffset],
+) -> TypedCall<OffsetCommitRequest, Vec<i16>> {
+    let mut call = commit_offsets(group, None, offsets);
+    // A broker adds it to the present time.
+    (call.request.retention_time_ms, call.versions.max) = (i64::MAX / 2, 4);
+    call
+}
+
 /// Deletes committed offsets. The answer has the error codes of the group and of the partitions, 0 for none.
 pub fn delete_offsets(
     group: &str,

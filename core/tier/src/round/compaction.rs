@@ -64,6 +64,7 @@ impl Compactor {
 impl Turn<'_> {
     /// Whether the manifest has to be read for a compaction.
     pub(super) fn may_compact(&mut self, head: &Head) -> bool {
+        let own_holds = self.holds();
         let compactor = &mut self.memory.compactor;
         let Some(settings) = self.facts.settings.compaction else {
             compactor.forget();
@@ -72,7 +73,7 @@ impl Turn<'_> {
         let rests = compactor
             .rest
             .is_some_and(|(revision, known, holds, until_ms)| {
-                (revision, known, holds) == (head.revision, settings, self.holds())
+                (revision, known, holds) == (head.revision, settings, own_holds)
                     && self.facts.wall_ms < until_ms
             });
         compactor.is_at_work() || (head.all.end > head.clean_end.max(head.start) && !rests)

@@ -32,7 +32,7 @@ pub(crate) const REDRIVE: Route = Route {
     id: "redrive_dead_letters",
     method: "POST",
     path: "/v1/groups/{group}/redrive",
-    about: "Copies the records behind the dead letters of a share group back, without those of an earlier redrive.",
+    about: "Copies the given-up records and those behind the dead letters of a share group back, without those of an earlier redrive.",
     need: Need::Change,
     query: &[DRY_RUN],
     body: fields! {
@@ -126,6 +126,7 @@ fn redrive(call: &mut Call<'_>) -> Result<Value, Problem> {
         from_beginning: false,
         key: None,
         since_ms: None,
+        with_finished: false,
         execute: !call.input.flag("dry_run"),
     };
     let command = Command::new("group redrive")

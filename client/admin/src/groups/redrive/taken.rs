@@ -13,8 +13,8 @@ use std::ops::Range;
 use chronik_client_core::calls::CommittedOffset;
 use chronik_model::Offset;
 
-/// So many fit into the 4,096 bytes that brokers allow by default, unless they are millions of offsets long and apart.
-const MAX_RANGES: usize = 250;
+/// Brokers allow 4,096 bytes by default. The rest is for the ranges that refused records split.
+const MAX_METADATA_BYTES: usize = 3_000;
 
 /// Ascending ranges that do not touch. The first has everything below the committed offset.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +50,7 @@ impl Taken {
 
     /// Whether a range that begins here can be stored.
     pub(super) fn has_room_for(&self, offset: Offset) -> bool {
-        self.0.len() < MAX_RANGES || self.reaches(offset)
+        self.reaches(offset) || self.metadata().len() < MAX_METADATA_BYTES
     }
 
     pub(super) fn add(&mut self, range: Range<Offset>) {
@@ -62,6 +62,14 @@ impl Taken {
             all.start.min(it.start)..all.end.max(it.end)
         });
         self.0.insert(first, joined);
+    }
+
+    pub(super) fn remove(&mut self, Offset(offset): Offset) {
+        if let Some(place) = self.0.iter().position(|it| it.contains(&offset)) {
+            let around = self.0.remove(place);
+            let parts = [around.start..offset, offset + 1..around.end];
+            (self.0).splice(place..place, parts.into_iter().filter(|it| !it.is_empty()));
+        }
     }
 
     pub(super) fn metadata(&self) -> String {
@@ -108,6 +116,8 @@ mod tests {
         assert_eq!(stored(&some), (3, "2,4".to_owned()));
         some.add(Offset(3)..Offset(5));
         assert_eq!(stored(&some), (9, String::new()));
+        some.remove(Offset(6));
+        assert_eq!(stored(&some), (6, "1,2".to_owned()));
         assert_eq!(stored(&taken(3, "2,1,1,2", 5..10)), (6, "1,2".to_owned()));
         assert_eq!(stored(&taken(3, "2,1,1,2", 0..8)), (0, String::new()));
         assert_eq!(stored(&taken(3, "by hand", 0..8)), (3, String::new()));
@@ -115,7 +125,7 @@ mod tests {
 
     #[test]
     fn at_the_limit_only_ranges_that_join_another_have_room() {
-        let full = taken(0, &["1,1"; MAX_RANGES].join(","), 0..1_000);
-        assert!(full.has_room_for(Offset(0)) && !full.has_room_for(Offset(900)));
+        let full = taken(0, &["1,1"; 800].join(","), 0..2_000);
+        assert!(full.has_room_for(Offset(0)) && !full.has_room_for(Offset(1_900)));
     }
 }
