@@ -41,7 +41,7 @@ mod alter_replica_log_dirs;
 mod alter_share_group_offsets;
 mod alter_user_scram_credentials;
 mod api_versions;
-mod cancel_records;
+mod change_records;
 mod clients;
 mod cluster_rights;
 mod config_resources;
@@ -441,7 +441,8 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::Shares, 0, 0, node_first, shares::handle, &[Describe.on(Group), Describe.on(Topic)]),
     row(ApiKey::Clients, 0, 0, node_first, clients::handle, &[Describe.on(Cluster)]),
     row(ApiKey::ShareDetails, 0, 0, forward::share_leaders, shares::handle_details, &[Describe.on(Group), Describe.on(Topic)]),
-    row(ApiKey::CancelRecords, 0, 0, forward::cancelling_leader, cancel_records::handle, &[Read.on(Group), Read.on(Topic)]),
+    row(ApiKey::CancelRecords, 0, 0, forward::cancelling_leader, change_records::handle_cancel, &[Read.on(Group), Read.on(Topic)]),
+    row(ApiKey::ChangeRecords, 0, 0, forward::changing_leader, change_records::handle, &[Read.on(Group), Read.on(Topic)]),
 ];
 
 /// The row of an API.

@@ -56,7 +56,9 @@ pub use settings::log_config;
 pub use shard::ShardInput;
 pub use shard_calls::{CallKind, Claim, JOINING_VERSION, SentMarker, ShardCall};
 pub use share_sessions::{SessionReply, SessionRequest};
-pub use shares::{Acquire, AcquiredPart, DescribedShare, ShareMember, ShareReply, ShareRequest};
+pub use shares::{
+    Acquire, AcquiredPart, DescribedShare, ShareChange, ShareMember, ShareReply, ShareRequest,
+};
 pub use tiering::{BucketReads, GroupsPage, Leadership, Stock, TierInput, TierNews};
 pub use validation::{SchemaQuestion, SchemaVerdict, UncheckedBatch};
 pub use view::{ClusterView, Heirs, Identity, ViewBuilder, ViewTopics, topic_settings};

@@ -386,10 +386,10 @@ pub enum PartitionOp {
     /// What the leader has in memory of the share group with this id. The stored start offset, or -1, serves for the timestamp
     /// where it has nothing.
     DescribeShare(Arc<str>, Offset),
-    /// The share group with this id is not to get these offsets. It fails with INVALID_RECORD_STATE if a member holds one, with
-    /// OFFSET_OUT_OF_RANGE behind the high watermark, with POLICY_VIOLATION if too many spans are cancelled, and with
-    /// GROUP_ID_NOT_FOUND if the group does not have the partition. After REQUEST_TIMED_OUT it may still count.
-    CancelShare(Box<(Arc<str>, std::ops::Range<Offset>)>),
+    /// An operator's change to records of a share group. It fails with INVALID_RECORD_STATE if all are to be cancelled and a member
+    /// holds one, with OFFSET_OUT_OF_RANGE behind the high watermark, with POLICY_VIOLATION if too many spans are cancelled, and
+    /// with GROUP_ID_NOT_FOUND if the group does not have the partition. After REQUEST_TIMED_OUT it may still count.
+    ChangeShare(Box<crate::ShareChange>),
 }
 
 /// See [`chronik_protocol::own::restore::RestoreRequest::Append`].
@@ -441,8 +441,8 @@ pub enum PartitionAnswer {
     RegistryEnd(Box<registry::End>),
     /// The figures of a dry run.
     Retention(Box<RetentionPreview>),
-    /// Records of a share group are cancelled, and that is durable.
-    Cancelled,
+    /// A change to records of a share group is durable. This is how those that the log has stood before.
+    ChangedShare(Vec<chronik_model::share_change::StandingSpan>),
     /// One partition of a share group.
     DescribedShare(Box<crate::DescribedShare>),
     /// What the group coordinator says.

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use chronik_model::share_change::RecordAction;
 use chronik_model::{ErrorCode, Offset, TopicPartition};
 use chronik_share::partition::{Acquired, PartitionView, ShareAcks};
 
@@ -88,6 +89,17 @@ pub struct AcquiredPart {
     pub acquired: Vec<Acquired>,
     /// Their number.
     pub count: u32,
+}
+
+/// What an operator does to records of one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShareChange {
+    /// The group's id.
+    pub group: Arc<str>,
+    /// What is done.
+    pub action: RecordAction,
+    /// Their offsets, in order.
+    pub spans: Vec<std::ops::Range<Offset>>,
 }
 
 /// One partition of a share group at its leader.

@@ -25,6 +25,7 @@ pub mod reach;
 pub mod rights;
 pub mod rng;
 pub mod schema_ids;
+pub mod share_change;
 mod share_summary;
 pub mod spelling;
 pub mod streams;

@@ -119,10 +119,10 @@ impl Shard {
                 let described = shares.describe(now.mono, &self.replicas, &key, stored_start);
                 described.map(Some)
             }
-            PartitionOp::CancelShare(cancel) => {
-                let (key, span) = (key_of(&cancel.0, partition), cancel.1);
-                let taken =
-                    self.with_shares(now, out, |it, cx| it.cancel_records(asker, &key, span, cx));
+            PartitionOp::ChangeShare(change) => {
+                let taken = self.with_shares(now, out, |it, cx| {
+                    it.change_records(asker, partition, *change, cx)
+                });
                 taken.map(|()| None)
             }
             PartitionOp::Producers => self.replicas.producers(slot),

@@ -6,7 +6,7 @@
 
 mod acquire;
 mod bounds;
-mod cancels;
+mod changes;
 mod dead_letters;
 mod hosted;
 mod line;
@@ -33,7 +33,7 @@ use rustc_hash::FxHashMap;
 
 use self::acquire::Asking;
 use self::bounds::Bounds;
-use self::cancels::Cancel;
+use self::changes::Change;
 use self::dead_letters::Mail;
 pub(crate) use self::dead_letters::{Posted, append_letters};
 use self::line::{Line, Waiter};
@@ -94,7 +94,7 @@ struct Hosted {
     /// The fetches that were parked for its load or its read.
     parked: Vec<Ticket>,
     line: Line,
-    cancels: Vec<Cancel>,
+    changes: Vec<Change>,
     /// The read or the lookup that is under way.
     question: Option<u64>,
     /// Nothing is read or looked up before this.
@@ -359,7 +359,7 @@ impl Shares {
         let Some(hosted) = self.hosted.get_mut(&key) else {
             return;
         };
-        hosted.review_cancels(cx.now.mono, cx.out);
+        hosted.review_changes(cx.now, cx.out);
         // Parked fetches go first, or a scan could push the batches that they have waited for out of memory.
         if hosted.is_scanned() && (hosted.parked.is_empty() || hosted.is_worth_waiting(cx.now.mono))
         {
@@ -425,8 +425,8 @@ impl Shares {
         }
         self.windows.remove(hosted.number);
         self.with_waiting.remove(&hosted.number);
-        for cancel in hosted.cancels {
-            out.answer(cancel.asker, PartitionAnswer::Failed(error));
+        for change in hosted.changes {
+            out.answer(change.asker, PartitionAnswer::Failed(error));
         }
         self.resumed.extend(hosted.parked);
         hosted.line.wake_all(&mut self.waiters, out);

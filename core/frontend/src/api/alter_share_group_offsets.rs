@@ -19,7 +19,7 @@ use chronik_protocol::messages::alter_share_group_offsets_response::{
 use chronik_protocol::messages::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse, uuid,
 };
-use chronik_share::state::{Extension, decode_progress};
+use chronik_share::state::decode_progress;
 
 use super::groups::{ask, flatten};
 use super::partitions::{ByTopic, codes, existing};
@@ -92,7 +92,7 @@ fn start_of(wanted: &Wanted, view: &ClusterView) -> Option<ShareStart> {
         if progress.is_none() && (has_backoff || !supplement.is_empty()) {
             return None;
         }
-        if supplement.extension != Extension::default() && !view.has_share_extensions() {
+        if supplement.is_extended() && !view.has_share_extensions() {
             return None;
         }
         // With the same bytes, the group would keep the whole request in memory.

@@ -20,7 +20,9 @@ use chronik_protocol::messages::{
     DeleteGroupsResponse, DescribeConfigsRequest, DescribeConfigsResponse, OffsetFetchResponse,
 };
 use chronik_protocol::offsets::BY_ID_VERSION;
-use chronik_protocol::own::shares::{CancelRequest, DetailsResponse, Field, SharesRequest};
+use chronik_protocol::own::shares::{
+    CancelRequest, ChangeRequest, DetailsResponse, Field, SharesRequest,
+};
 use chronik_protocol::{ApiKey, Reader, TopicRef};
 use chronik_status::config::NODE_TAG;
 
@@ -189,6 +191,13 @@ pub(super) fn share_leaders(incoming: Incoming<'_>) -> Planned {
 /// The leader of the partition in a CancelRecords.
 pub(super) fn cancelling_leader(incoming: Incoming<'_>) -> Planned {
     let body = CancelRequest::decode(incoming.request.body)?;
+    let leader = leaders(incoming.context.view, TopicRef::Name(&body.topic))(body.partition);
+    incoming.for_one(leader.ok(), ANSWER_MS)
+}
+
+/// The same for a ChangeRecords.
+pub(super) fn changing_leader(incoming: Incoming<'_>) -> Planned {
+    let body = ChangeRequest::decode(incoming.request.body)?;
     let leader = leaders(incoming.context.view, TopicRef::Name(&body.topic))(body.partition);
     incoming.for_one(leader.ok(), ANSWER_MS)
 }

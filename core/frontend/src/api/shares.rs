@@ -137,7 +137,14 @@ fn details(view: &PartitionView, most: usize, is_read_committed: bool) -> Detail
         cursor_ms: it.cursor_ms,
         earliest_ms: it.earliest_ms,
     });
-    let cancelled = (view.supplement.cancelled.iter()).map(|it| (it.span.start, it.span.end));
+    let all = &view.supplement.cancelled;
+    let cancelled = view.next_blocks.iter().flat_map(|block| {
+        let behind = all
+            .iter()
+            .skip(all.partition_point(|it| it.span.end <= block.span.start));
+        let inside = behind.take_while(|it| it.span.start < block.span.end);
+        inside.map(|it| (it.span.start, it.span.end))
+    });
     Details {
         is_read_committed,
         blocked: count(view, leader::RangeState::Blocked),

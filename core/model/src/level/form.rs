@@ -55,6 +55,7 @@ impl Form<'_> {
             Self::Field("group topics") => FOUR,
             Self::Field("offset gap" | "share states") => FOUR,
             Self::Field("share extension") => FOUR,
+            Self::Request(10_018, 0) => FOUR,
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
             Self::Record(24, 1) | Self::Field("unreached") => FOUR,
             Self::Key("chronik.clock.confirmed.ms" | "chronik.unset.defaults") => FOUR,

@@ -1,10 +1,11 @@
 //! Shares (API 10013): the unfinished records of a share group, as the leaders of its partitions know them.
 //!
 //! It needs Describe on the group and on each topic. ShareDetails (10015) has the same request, and also tells of delay and
-//! order. CancelRecords (10016) needs Read on both. [`Field`] encodes and decodes requests and answers.
+//! order. CancelRecords (10016) and ChangeRecords (10018) need Read on both. [`Field`] encodes and decodes requests and answers.
 
 pub use chronik_model::codec::field::Field;
-use chronik_model::codec::own;
+use chronik_model::codec::own::{self, LongList};
+use chronik_model::share_change::{RecordAction, StandingSpan};
 use chronik_model::{ErrorCode, NodeId, Offset, ShareSummary, TopicPartition, fields};
 
 /// Of a partition in the answer to DescribeShareGroupOffsets: a [`SummaryTag`], if the group has a delay, or waiting or lost
@@ -13,6 +14,9 @@ pub const SUMMARY_TAG: u32 = 10_000;
 
 /// Of the same, from feature version 4 on: [`chronik_model::GivenUpSpans`], if the group has given up records there.
 pub const GIVEN_UP_TAG: u32 = 10_005;
+
+/// Most spans of a [`ChangeRequest`].
+pub const MAX_SPANS: usize = 1_000;
 
 /// The stored figures, and the group's delay in ms.
 pub type SummaryTag = (ShareSummary, Option<i64>);
@@ -100,7 +104,7 @@ pub struct Details {
     pub blocking_keys: Vec<(Offset, u64)>,
     /// Where the next 100 records become due.
     pub next_blocks: Vec<WaitingBlock>,
-    /// The first offset and the end of spans whose records do not wait, because they are cancelled.
+    /// The first offset and the end of spans in those blocks whose records do not wait, because they are cancelled.
     pub cancelled: Vec<(Offset, Offset)>,
 }
 
@@ -132,7 +136,36 @@ pub struct CancelRequest {
     pub end: Offset,
 }
 
+/// Looks at records, cancels them, or has them run now. It is served from feature version 4 on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangeRequest {
+    /// The group.
+    pub group: String,
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: i32,
+    /// What is done.
+    pub action: RecordAction,
+    /// The first offset and the end of each span, in order. Only a look may go beyond the end of the log.
+    pub spans: Vec<(Offset, Offset)>,
+}
+
+/// The answer to ChangeRecords.
+pub type ChangeResponse = Result<Standings, ErrorCode>;
+
+/// How records stood before a change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Standings {
+    /// Whether records of aborted transactions are left out.
+    pub is_read_committed: bool,
+    /// All offsets of the request that the log has, in order.
+    pub spans: Vec<StandingSpan>,
+}
+
 fields! { own:
+    struct ChangeRequest { group, topic, partition, action, spans }
+    struct Standings { is_read_committed, spans with LongList }
     struct Details { is_read_committed, blocked, blocking_keys, next_blocks, cancelled }
     struct WaitingBlock { start, end, cursor_ms, earliest_ms }
     struct CancelRequest { group, topic, partition, start, end }

@@ -115,7 +115,7 @@ impl Hosted {
                     && !machine.is_busy()
             }
         };
-        is_over && self.parked.is_empty() && self.line.is_empty() && self.cancels.is_empty()
+        is_over && self.parked.is_empty() && self.line.is_empty() && self.changes.is_empty()
     }
 
     /// When it has to be reviewed again at the latest.
@@ -127,7 +127,7 @@ impl Hosted {
             self.loaded().and_then(|it| it.mail.deadline()),
             self.loaded().and_then(|it| it.machine.due_at(time)),
             self.loaded().and_then(|it| it.scans.deadline(now)),
-            self.cancels.first().map(|it| it.deadline),
+            self.changes.first().map(|it| it.deadline),
             self.rest.map(|it| it.until),
             Some(self.patient_until).filter(|at| now < *at && self.open().is_none()),
         ];

@@ -67,7 +67,7 @@ impl Shares {
                 patient_until: now.plus_ms(PATIENCE_MS),
                 parked: Vec::new(),
                 line: Line::default(),
-                cancels: Vec::new(),
+                changes: Vec::new(),
                 question: None,
                 rest: None,
                 armed: None,

@@ -106,7 +106,7 @@ impl Tiering {
             | PartitionOp::Producers
             | PartitionOp::PreviewRetention(_)
             | PartitionOp::DescribeShare(..)
-            | PartitionOp::CancelShare(_)
+            | PartitionOp::ChangeShare(_)
             | PartitionOp::WriteMarker(_) => return false,
             PartitionOp::ListOffset {
                 timestamp,

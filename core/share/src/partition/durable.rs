@@ -27,6 +27,7 @@ impl SharePartition {
         }
         (loaded.schedule, loaded.losses) = (Schedule::load(supplement, start), supplement.losses);
         loaded.given_up = supplement.extension.given_up.clone();
+        loaded.early = supplement.extension.early.clone();
         // New records extend the last stretch. Only a restore can bring ranges behind it.
         if let Some(waiting) = loaded.schedule.span() {
             loaded.ranges.extend_to(waiting.end);
@@ -40,6 +41,7 @@ impl SharePartition {
     /// a share-partition that was just loaded.
     pub fn cut(&mut self, end: Offset) {
         self.given_up.remove(&(end..Offset(i64::MAX)));
+        self.early.remove(&(end..Offset(i64::MAX)));
         let mut supplement = self.schedule.stored();
         if end < self.ranges.end() || supplement.cancelled.iter().any(|it| end < it.span.end) {
             self.ranges.cut(end);
@@ -136,6 +138,7 @@ impl SharePartition {
             supplement.cancelled.clear();
         }
         supplement.extension.given_up = self.given_up.clone();
+        supplement.extension.early = self.early.clone();
         supplement.losses = Losses {
             given_up: self.losses.given_up.saturating_add(self.counters.discarded),
             expired: self.losses.expired.saturating_add(self.counters.expired),

@@ -17,6 +17,7 @@
 //! changes, and answers an acknowledgement when its number is confirmed.
 
 mod acks;
+mod changes;
 mod durable;
 mod loan;
 mod order;
@@ -48,7 +49,7 @@ pub use view::{
     Acquired, BlockingKey, Counters, PartitionView, RangeState, RangeView, WaitingBlock,
 };
 
-use crate::state::{GivenUp, Losses, Supplement};
+use crate::state::{GivenUp, Losses, Spans, Supplement};
 
 /// Most unfinished records in flight. With a finished range between any two, their state still fits into one batch.
 pub const MAX_UNFINISHED: u16 = 16_000;
@@ -70,6 +71,8 @@ pub struct SharePartition {
     /// As loaded.
     losses: Losses,
     given_up: GivenUp,
+    /// Offsets whose waiting records are to run now.
+    early: Spans,
     changes: u64,
     confirmed: u64,
     /// Writes replace the whole state until this change is confirmed.
@@ -318,6 +321,7 @@ impl SharePartition {
             backoffs: BinaryHeap::new(),
             losses: Losses::default(),
             given_up: GivenUp::default(),
+            early: Spans::default(),
             changes: 0,
             confirmed: 0,
             whole_until: 0,
@@ -332,6 +336,7 @@ impl SharePartition {
             order.review(&mut self.ranges, self.changes);
         }
         self.schedule.shrink(self.ranges.end());
+        self.trim_early();
         let floor = self
             .schedule
             .span()

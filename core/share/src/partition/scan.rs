@@ -46,6 +46,7 @@ enum Purpose {
     Keys,
     Rebuild(Reread),
     Due(Reread),
+    Early,
     New { cursor_ms: i64 },
 }
 
@@ -66,7 +67,7 @@ impl Scan {
     pub const fn passed_ms(&self) -> Option<i64> {
         match &self.purpose {
             Purpose::Rebuild(reread) | Purpose::Due(reread) => Some(reread.cursor_ms),
-            Purpose::Keys | Purpose::New { .. } => None,
+            Purpose::Keys | Purpose::Early | Purpose::New { .. } => None,
         }
     }
 }
@@ -103,12 +104,11 @@ impl SharePartition {
                 let reread = self.schedule.unrebuilt()?;
                 (reread.span.clone(), Purpose::Rebuild(reread))
             }
-            ScanKind::Due => {
-                let reread = self
-                    .follow_clock(wall_ms)
-                    .filter(|_| self.room() > 0 || self.schedule.has_recount())?;
-                (reread.span.clone(), Purpose::Due(reread))
-            }
+            ScanKind::Due => match self.follow_clock(wall_ms) {
+                Some(_) if self.room() <= 0 && !self.schedule.has_recount() => return None,
+                Some(reread) => (reread.span.clone(), Purpose::Due(reread)),
+                None => (self.next_early()?, Purpose::Early),
+            },
             ScanKind::New => self.next_new(wall_ms)?,
         };
         let span = span.start..span.end.min(end);
@@ -135,6 +135,7 @@ impl SharePartition {
                 }
             }
             Purpose::Due(reread) => self.admit(reread, end, records),
+            Purpose::Early => self.admit_early(end, records),
             Purpose::New { cursor_ms } => self.take_new(*cursor_ms, end, records),
         }
         self.settle();
@@ -211,7 +212,7 @@ impl SharePartition {
     }
 
     /// Records up to this timestamp are due. Those without one always are.
-    fn horizon_ms(&self, wall_ms: i64) -> i64 {
+    pub(super) fn horizon_ms(&self, wall_ms: i64) -> i64 {
         (self.config.delay_ms).map_or(i64::MAX, |delay_ms| {
             wall_ms.saturating_sub(delay_ms).max(-1)
         })
@@ -245,7 +246,7 @@ impl SharePartition {
         self.follow_clock(wall_ms);
         let cursor_ms = self.schedule.cursor_for_new(self.horizon_ms(wall_ms))?;
         let takes_new = self.is_scanned() && self.room_for_new() > 0;
-        takes_new.then_some((end..Offset(i64::MAX), Purpose::New { cursor_ms }))
+        takes_new.then_some((end..self.end_of_new(), Purpose::New { cursor_ms }))
     }
 
     /// Records and cursors change in one write, so a new leader has each record either waiting or available.
@@ -292,7 +293,7 @@ impl SharePartition {
         }
     }
 
-    fn join(&mut self, record: &Seen) {
+    pub(super) fn join(&mut self, record: &Seen) {
         if let Some((order, key)) = self.order.as_mut().zip(record.key) {
             order.join(record.offset, key, &mut self.ranges);
         }

@@ -7,6 +7,7 @@ use chronik_coordinator::{Appends, Coordinator, Outcome, Record, Topics, Waiter}
 use chronik_model::usage::{StateKind, StateUsage, pattern_of, text_bytes};
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, mutant};
 
+use super::FEW_CANCELLED;
 use super::ranges::{FEW_RANGES, lay_over, overlay};
 use super::record::{self, RecordType, Value};
 use super::request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};
@@ -273,7 +274,10 @@ impl Entry {
         let state = &mut self.value.state;
         state.leader_epoch = update.state.leader_epoch;
         state.written_epoch = update.state.written_epoch;
-        state.supplement = update.state.supplement;
+        let old = std::mem::replace(&mut state.supplement, update.state.supplement);
+        if old.has_many_cancelled() {
+            state.supplement.cancelled = old.cancelled;
+        }
         self.value.sequence = update.sequence;
         self.changes = overlay(&[], &update.state.ranges, Offset::ZERO);
         Some(())
@@ -332,6 +336,12 @@ impl Entry {
         let state = &mut self.value.state;
         let (old, new) = (state.supplement.losses, write.supplement.losses);
         let has_risen = new.given_up > old.given_up || new.expired > old.expired;
+        // Updates leave out many cancelled spans, so a change of those takes a snapshot.
+        let (old_spans, new_spans) = (&state.supplement.cancelled, &write.supplement.cancelled);
+        let needs_snapshot = match old_spans.len().max(new_spans.len()) > FEW_CANCELLED {
+            true => (old_spans.iter().map(|it| &it.span)).ne(new_spans.iter().map(|it| &it.span)),
+            false => state.ranges.len() <= FEW_RANGES,
+        };
         // Only a leader knows of waiting records. Without its supplement they would count as finished.
         if is_numbered {
             state.supplement.clone_from(&write.supplement);
@@ -339,7 +349,7 @@ impl Entry {
         }
         (state.leader_epoch, self.value.sequence) = known.max((write.leader_epoch, sequence));
         state.written_epoch = write.leader_epoch;
-        if write.whole || state.ranges.len() <= FEW_RANGES {
+        if write.whole || needs_snapshot {
             self.snapshot(log);
         } else {
             self.update(&write.ranges, log);
@@ -358,7 +368,12 @@ impl Entry {
             state.start_offset.unwrap_or_default(),
         );
         // Updates grow with each write. At this length, all of them together have cost as much as a snapshot.
-        if self.changes.len() > (2 * state.ranges.len()).isqrt() {
+        let cancelled = state
+            .supplement
+            .cancelled
+            .len()
+            .saturating_sub(FEW_CANCELLED);
+        if self.changes.len() > (2 * state.ranges.len() + cancelled / 4).isqrt() {
             return self.snapshot(log);
         }
         log.emit(RecordType::Update, &self.value, &self.changes);

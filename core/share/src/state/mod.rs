@@ -5,6 +5,7 @@ mod given_up;
 mod ranges;
 mod record;
 mod request;
+mod spans;
 mod stored;
 mod supplement;
 #[cfg(test)]
@@ -15,8 +16,9 @@ pub use coordinator::StateCoordinator;
 pub use given_up::{GivenUp, MAX_GIVEN_UP};
 pub use ranges::{decode_progress, encode_progress};
 pub use request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};
+pub use spans::Spans;
 pub use stored::{DeliveryState, ShareKey, StateEpoch, StoredRange, StoredState};
 pub use supplement::{
-    Cancelled, Extension, Losses, MAX_CANCELLED, MAX_STRETCHES, Stretch, Supplement,
+    Cancelled, Extension, FEW_CANCELLED, Losses, MAX_CANCELLED, MAX_STRETCHES, Stretch, Supplement,
 };
 pub use wire::{ByTopic, SUPPLEMENT_TAG, StateApi, encode_request};

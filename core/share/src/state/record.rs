@@ -88,7 +88,13 @@ pub(super) fn encode(
         out.i64(value.sequence);
     });
     if has_supplement {
-        out.tag(SUPPLEMENT_TAG, |out| state.supplement.write(out));
+        let supplement = &state.supplement;
+        out.tag(SUPPLEMENT_TAG, |out| {
+            match is_snapshot || !supplement.has_many_cancelled() {
+                true => supplement.write(out),
+                false => supplement.write_with(&[], out),
+            }
+        });
     }
     Record {
         key: key_bytes(kind, key),

@@ -4,17 +4,19 @@ use chronik_model::codec::wire::{Reader, WireError, Writer};
 use chronik_model::codec::{Decode, Encode, own};
 use chronik_model::{Offset, fields};
 
-use super::GivenUp;
+use super::{GivenUp, Spans};
 use crate::partition::Span;
 
 /// Most stretches of one share-partition.
 pub const MAX_STRETCHES: usize = 16;
 /// Most spans of cancelled offsets that a share-partition remembers.
-pub const MAX_CANCELLED: usize = 256;
+pub const MAX_CANCELLED: usize = 50_000;
+/// The same below feature version 4. A longer list is stored apart and in fewer bytes, and updates leave it out.
+pub const FEW_CANCELLED: usize = 256;
 const STRETCH_BYTES: usize = 24;
 const CANCELLED_BYTES: usize = 24;
 
-/// The waiting, cancelled and lost records of a share-partition. Its size does not depend on their number.
+/// The waiting, cancelled and lost records of a share-partition.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Supplement {
     /// Where records wait for their time. Each begins where the one before ends. In the ranges, those records count as finished.
@@ -38,11 +40,14 @@ pub struct Supplement {
 pub struct Extension {
     /// What a redrive can bring back without dead letters.
     pub given_up: GivenUp,
+    /// Offsets whose waiting records are to run now, and have not been read for that yet.
+    pub early: Spans,
 }
 
 fields! { own:
     struct Extension {
         given_up,
+        early,
     }
 }
 
@@ -60,7 +65,8 @@ pub struct Stretch {
 pub struct Cancelled {
     /// The offsets.
     pub span: Span,
-    /// The latest timestamp that was seen among them. They are remembered until the cursor has passed it.
+    /// The latest timestamp that was seen among them. They are remembered until the cursor has passed it. A long list is
+    /// stored without it, and a load finds it again.
     pub latest_ms: i64,
 }
 
@@ -92,9 +98,20 @@ impl Supplement {
         self.stretches.retain_mut(|it| shorten(&mut it.span));
         self.cancelled.retain_mut(|it| shorten(&mut it.span));
         self.extension.given_up.remove(&(end..Offset(i64::MAX)));
+        self.extension.early.remove(&(end..Offset(i64::MAX)));
         if self.stretches.is_empty() {
             (self.waiting, self.earliest_ms) = (0, 0);
         }
+    }
+
+    /// Whether only feature version 4 can store it.
+    #[must_use]
+    pub fn is_extended(&self) -> bool {
+        self.has_many_cancelled() || self.extension != Extension::default()
+    }
+
+    pub(super) const fn has_many_cancelled(&self) -> bool {
+        self.cancelled.len() > FEW_CANCELLED
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
@@ -104,6 +121,13 @@ impl Supplement {
     }
 
     pub(super) fn write(&self, out: &mut Writer<'_>) {
+        self.write_with(&self.cancelled, out);
+    }
+
+    /// With these cancelled spans in place of its own.
+    pub(super) fn write_with(&self, cancelled: &[Cancelled], out: &mut Writer<'_>) {
+        let is_few = cancelled.len() <= FEW_CANCELLED;
+        let (few, many) = cancelled.split_at(if is_few { cancelled.len() } else { 0 });
         let count = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
         out.long_length(self.stretches.len());
         for it in &self.stretches {
@@ -112,8 +136,8 @@ impl Supplement {
         }
         out.i64(count(self.waiting));
         out.i64(self.earliest_ms);
-        out.long_length(self.cancelled.len());
-        for it in &self.cancelled {
+        out.long_length(few.len());
+        for it in few {
             write_span(out, &it.span);
             out.i64(it.latest_ms);
         }
@@ -121,8 +145,11 @@ impl Supplement {
         out.i64(count(self.losses.given_up));
         out.i64(count(self.losses.expired));
         out.i64(self.losses.at_ms);
-        if self.extension != Extension::default() {
+        if self.extension != Extension::default() || !is_few {
             self.extension.write(out);
+        }
+        if !is_few {
+            Spans::from_iter(many.iter().map(|it| it.span.clone())).write(out);
         }
     }
 
@@ -147,6 +174,12 @@ impl Supplement {
         };
         if it.remaining() > 0 {
             found.extension = Extension::read(it)?;
+        }
+        if it.remaining() > 0 {
+            for span in Spans::read(it)?.as_slice() {
+                let (span, latest_ms) = (span.clone(), i64::MIN);
+                found.cancelled.push(Cancelled { span, latest_ms });
+            }
         }
         let is_valid = found.stretches.len() <= MAX_STRETCHES
             && found.cancelled.len() <= MAX_CANCELLED

@@ -255,7 +255,7 @@ fn partition_answer(op: PartitionOp) -> PartitionAnswer {
         }
         PartitionOp::PreviewRetention(_)
         | PartitionOp::DescribeShare(..)
-        | PartitionOp::CancelShare(_) => PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),
+        | PartitionOp::ChangeShare(_) => PartitionAnswer::Failed(ErrorCode::NotLeaderOrFollower),
         PartitionOp::WriteMarker(_) => PartitionAnswer::LogEnd(Offset(1)),
         PartitionOp::Size => PartitionAnswer::Size(1000),
         PartitionOp::Producers => PartitionAnswer::Producers(vec![ProducerSummary {

@@ -1,6 +1,7 @@
 //! What a delay asks of the shard: timers, and share-partitions without members.
 
-use chronik_messages::PartitionAnswer;
+use chronik_messages::{PartitionAnswer, ShareChange};
+use chronik_model::share_change::RecordAction;
 
 use super::*;
 
@@ -49,13 +50,17 @@ fn records_are_cancelled_without_members() {
     bench.produce(5);
     let mut cancel = |first, end| {
         let span = Offset(first)..Offset(end);
-        bench.operate(PartitionOp::CancelShare(Box::new(("workers".into(), span))))
+        bench.operate(PartitionOp::ChangeShare(Box::new(ShareChange {
+            group: "workers".into(),
+            action: RecordAction::CancelAll,
+            spans: Vec::from([span]),
+        })))
     };
     assert_eq!(
         cancel(4, 6),
         PartitionAnswer::Failed(ErrorCode::OffsetOutOfRange)
     );
-    assert_eq!(cancel(1, 3), PartitionAnswer::Cancelled);
+    assert!(matches!(cancel(1, 3), PartitionAnswer::ChangedShare(_)));
     bench.lead_anew();
     assert_eq!(bench.take("a", 10), [(0, 0, 1), (3, 4, 1)]);
 }

@@ -17,7 +17,7 @@ use chronik_model::{Offset, mutant};
 
 use super::ranges::hull;
 use super::{Seen, Span, WaitingBlock};
-use crate::state::{Cancelled, MAX_CANCELLED, Supplement};
+use crate::state::{Cancelled, FEW_CANCELLED, MAX_CANCELLED, Supplement};
 pub(super) use blocks::BLOCK_BYTES;
 use blocks::{Blocks, Found, MAX_BLOCKS};
 use cursors::Cursors;
@@ -32,6 +32,8 @@ pub(super) struct Schedule {
     rebuild: Option<Rebuild>,
     /// Sorted, and without overlaps.
     cancelled: Vec<Cancelled>,
+    /// Calls of [`Self::shrink`] since it last looked at all of them.
+    unswept: usize,
     pub(super) most_blocks: usize,
 }
 
@@ -78,6 +80,7 @@ impl Schedule {
             pass: None,
             rebuild,
             cancelled: stored.cancelled.clone(),
+            unswept: 0,
             most_blocks: MAX_BLOCKS,
         }
     }
@@ -275,6 +278,23 @@ impl Schedule {
             .is_some_and(|it| it.span.start < span.end)
     }
 
+    pub(super) const fn cancelled_spans(&self) -> usize {
+        self.cancelled.len()
+    }
+
+    /// Whether a record that is in flight, and counts as finished there, waits for its time.
+    pub(super) fn is_waiting(&self, record: &Seen) -> bool {
+        let span = record.offset..record.offset.next();
+        let mut around = self.cursors.within(span.clone());
+        around.any(|it| it.cursor_ms < record.timestamp_ms) && !self.has_cancelled(&span)
+    }
+
+    /// Whether to [cancel](Self::cancel) these offsets takes one span more.
+    pub(super) fn needs_room_for(&self, span: &Span, unread: Offset) -> bool {
+        (unread < span.end || self.cursors.within(span.clone()).next().is_some())
+            && !self.has_cancelled(&(span.start - 1..span.end.next()))
+    }
+
     /// Remembers cancelled offsets, if a record of them may be waiting or at `unread` or behind. Fails if too many are remembered.
     pub(super) fn cancel(&mut self, span: &Span, unread: Offset) -> Result<(), ()> {
         if span.end <= unread && self.cursors.within(span.clone()).next().is_none() {
@@ -326,7 +346,13 @@ impl Schedule {
         }
         (self.cursors).drop_before(self.blocks.first_offset().unwrap_or(Offset(i64::MAX)));
         self.pass.take_if(|_| self.cursors.0.is_empty());
-        if !self.blocks.has_recount() {
+        self.unswept = self.unswept.saturating_add(1);
+        if self.cursors.0.is_empty() {
+            let seen = self.cancelled.partition_point(|it| it.span.end <= unread);
+            self.cancelled.drain(..seen);
+        } else if !self.blocks.has_recount() && self.unswept > self.cancelled.len() / FEW_CANCELLED
+        {
+            self.unswept = 0;
             self.cancelled.retain(|it| {
                 let mut around = self.cursors.within(it.span.clone());
                 unread < it.span.end || around.any(|stretch| stretch.cursor_ms < it.latest_ms)
@@ -358,7 +384,10 @@ impl Schedule {
 
 /// How many offsets of `span` are cancelled. A count that still has some of them may be too high by so many.
 fn count_cancelled(all: &[Cancelled], span: &Span) -> u64 {
-    let inside = all.iter().map(|it| {
+    let behind = all
+        .iter()
+        .skip(all.partition_point(|it| it.span.end <= span.start));
+    let inside = behind.take_while(|it| it.span.start < span.end).map(|it| {
         it.span
             .end
             .min(span.end)

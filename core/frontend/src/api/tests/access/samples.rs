@@ -10,7 +10,7 @@ use chronik_protocol::own::handover::{HandoverRequest, HandoverStep};
 use chronik_protocol::own::mirror::MirrorRequest;
 use chronik_protocol::own::registry::RegistryRequest;
 use chronik_protocol::own::restore::RestoreRequest;
-use chronik_protocol::own::shares::{CancelRequest, SharesRequest};
+use chronik_protocol::own::shares::{CancelRequest, ChangeRequest, SharesRequest};
 use chronik_protocol::own::turn::{TurnRequest, TurnStep};
 use chronik_protocol::{ApiKey, RequestHeader, streams};
 use chronik_security::acl::{AclFields, AclFilter};
@@ -107,6 +107,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::Registry => return Some(raw(row, &RegistryRequest::End.encode())),
         ApiKey::Remote => return Some(raw(row, &chronik_protocol::own::remote::RemoteRequest::Describe.encode())),
         ApiKey::Shares | ApiKey::ShareDetails => return Some(raw(row, &SharesRequest { node: chronik_model::NodeId(1), group: "t".into(), partitions: Vec::new(), max_ranges: 0 }.encode())),
+        ApiKey::ChangeRecords => return Some(raw(row, &ChangeRequest { group: "t".into(), topic: "t".into(), partition: 0, action: chronik_model::share_change::RecordAction::Look, spans: Vec::new() }.encode())),
         ApiKey::CancelRecords => return Some(raw(row, &CancelRequest { group: "t".into(), topic: "t".into(), partition: 0, start: chronik_model::Offset(0), end: chronik_model::Offset(1) }.encode())),
         ApiKey::Clients => return Some(raw(row, &ClientsRequest { node: chronik_model::NodeId(1), instance: None }.encode())),
         ApiKey::DescribeAcls => ask!(DescribeAclsRequest),
