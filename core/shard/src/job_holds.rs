@@ -6,12 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_messages::{ClusterView, SHARE_STATE_TOPIC};
-use chronik_model::{Mono, Offset, TopicPartition, mutant};
+use chronik_messages::SHARE_STATE_TOPIC;
+use chronik_model::{Mono, Offset, mutant};
 use chronik_share::state::{ShareKey, StateOp, StateResponse, StoredState};
-use chronik_storage::log::PartitionLog;
+use chronik_storage::LogSlot;
 use chronik_tier::round::JobHold;
 
+use crate::replicas::Replicas;
 use crate::state_calls::{StateAnswer, StateCaller, StateCalls};
 
 /// An answer counts for so long, and is renewed by a use in the second half of that time.
@@ -20,13 +21,28 @@ const ANSWER_COUNTS_MS: i64 = 10_000;
 /// What the state coordinators have told one shard.
 #[derive(Debug, Default)]
 pub(crate) struct JobHolds {
-    /// When each answer came, and the first offset that the group needs, if it reads the partition.
-    answers: BTreeMap<ShareKey, (Mono, Option<Offset>)>,
-    /// The open questions, and whether anything stays for lack of their answers.
-    open: BTreeMap<ShareKey, bool>,
+    answers: BTreeMap<ShareKey, (Mono, Need)>,
+    open: BTreeMap<ShareKey, Question>,
     unsent: BTreeSet<ShareKey>,
     send_at: Option<Mono>,
     forget_at: Mono,
+}
+
+/// What one group needs of one partition.
+#[derive(Debug, Clone, Copy)]
+enum Need {
+    /// It has finished all below this offset.
+    From(Offset),
+    /// It did not read the partition when that ended here. It may have begun since.
+    NoneBelow(Offset),
+}
+
+#[derive(Debug)]
+struct Question {
+    /// What was committed before it was asked.
+    end: Offset,
+    /// Whether anything stays for lack of the answer.
+    is_awaited: bool,
 }
 
 impl JobHolds {
@@ -35,43 +51,55 @@ impl JobHolds {
         self.send_at
     }
 
-    /// Where retention and compaction end on the disk, if jobs wait there.
-    pub(crate) fn end(
-        &mut self,
-        (now, wall_ms): (Mono, i64),
-        view: &ClusterView,
-        log: &PartitionLog,
-    ) -> Option<Offset> {
-        let hold = self.of((now, wall_ms), view, log)?;
+    /// Where retention and compaction end on the disk, if jobs may wait there.
+    pub(crate) fn end(&mut self, now: (Mono, i64), replicas: &Replicas, slot: LogSlot) -> Option<Offset> {
+        let (log, (hold, unknown_from)) = (replicas.held_log(slot), self.of(now, replicas, slot));
         let ends = log.segments.iter().skip(1).map(|it| it.base_offset);
         let mut segments = log.segments.iter().zip(ends.chain([log.log_end]));
-        let (first, _) = segments.find(|(it, end)| {
-            (it.newest_ms(wall_ms)).is_some_and(|newest_ms| hold.covers(*end, newest_ms))
-        })?;
-        Some(first.base_offset)
+        let first = segments.find(|(it, end)| {
+            let both = hold.zip(it.newest_ms(now.1));
+            both.is_some_and(|(hold, newest_ms)| hold.covers(*end, newest_ms))
+        });
+        let first = first.map(|(it, _)| it.base_offset);
+        first.into_iter().chain(unknown_from).min()
     }
 
-    /// What all groups together need of a log. It asks for what it does not know.
+    /// What all groups together need of a log, and where the records begin that are newer than the answers about the
+    /// other groups. It asks for what it does not know.
     pub(crate) fn of(
         &mut self,
         (now, wall_ms): (Mono, i64),
-        view: &ClusterView,
-        log: &PartitionLog,
-    ) -> Option<JobHold> {
-        let topic = view.image.topic(log.partition.topic_id)?;
-        let has_state = view.image.topic_by_name(SHARE_STATE_TOPIC).is_some();
-        if !has_state || topic.name.is_internal() || mutant!(RetentionIgnoresDelay) {
-            return None;
-        }
-        let config = view.topic_config(topic.id);
+        replicas: &Replicas,
+        slot: LogSlot,
+    ) -> (Option<JobHold>, Option<Offset>) {
+        let (partition, end) = (replicas.held_log(slot).partition, replicas.committed_end(slot));
+        let view = replicas.try_view().filter(|view| {
+            let topic = view.image.topic(partition.topic_id);
+            topic.is_some_and(|it| !it.name.is_internal())
+                && view.image.topic_by_name(SHARE_STATE_TOPIC).is_some()
+        });
+        let Some(view) = view.filter(|_| !mutant!(RetentionIgnoresDelay)) else {
+            return (None, None);
+        };
+        let config = view.topic_config(partition.topic_id);
         let retention_ms = config.retention_ms.filter(|_| config.cleanup_delete);
         let due_since_ms = retention_ms.map_or(i64::MIN, |it| wall_ms.saturating_sub(it));
-        let holds = view.delayed_groups().filter_map(|(group, delay_ms)| {
-            let from = self.first_needed(now, group, log.partition)?;
-            let since_ms = due_since_ms.saturating_sub(delay_ms);
-            (from < log.log_end).then_some(JobHold { from, since_ms })
-        });
-        holds.reduce(JobHold::join)
+        let (mut hold, mut unknown_from) = (None::<JobHold>, None::<Offset>);
+        for (group, delay_ms) in view.delayed_groups() {
+            let group = group.into();
+            match self.need(now, ShareKey { group, partition }, end) {
+                Need::From(from) if from < end => {
+                    let since_ms = due_since_ms.saturating_sub(delay_ms);
+                    let own = JobHold { from, since_ms };
+                    hold = Some(hold.map_or(own, |it| it.join(own)));
+                }
+                Need::NoneBelow(from) if from < end => {
+                    unknown_from = Some(unknown_from.map_or(from, |it| it.min(from)));
+                }
+                Need::From(_) | Need::NoneBelow(_) => {}
+            }
+        }
+        (hold, unknown_from)
     }
 
     /// Asks the state coordinators.
@@ -90,32 +118,28 @@ impl JobHolds {
 
     /// Returns whether anything has stayed for lack of this answer.
     pub(crate) fn answered(&mut self, now: Mono, answer: StateAnswer) -> bool {
-        let was_awaited = self.open.remove(&answer.key) == Some(true);
-        let Ok(StateResponse::State(state)) = answer.result else {
+        let question = self.open.remove(&answer.key);
+        let (Some(question), Ok(StateResponse::State(state))) = (question, answer.result) else {
             return false;
         };
-        self.answers.insert(answer.key, (now, needed_from(&state)));
-        was_awaited
+        let need = needed_from(&state).map_or(Need::NoneBelow(question.end), Need::From);
+        self.answers.insert(answer.key, (now, need));
+        question.is_awaited
     }
 
-    fn first_needed(
-        &mut self,
-        now: Mono,
-        group: &str,
-        partition: TopicPartition,
-    ) -> Option<Offset> {
-        let group = group.into();
-        let key = ShareKey { group, partition };
+    fn need(&mut self, now: Mono, key: ShareKey, end: Offset) -> Need {
         let known = self.answers.get(&key).copied();
         let known = known.filter(|(at, _)| now < at.plus_ms(ANSWER_COUNTS_MS));
         if known.is_none_or(|(at, _)| at.plus_ms(ANSWER_COUNTS_MS / 2) <= now) {
-            if !self.open.contains_key(&key) {
+            let question = self.open.entry(key).or_insert_with_key(|key| {
                 self.unsent.insert(key.clone());
                 self.send_at = Some(now);
-            }
-            *self.open.entry(key).or_default() |= known.is_none();
+                let is_awaited = false;
+                Question { end, is_awaited }
+            });
+            question.is_awaited |= known.is_none();
         }
-        known.map_or(Some(Offset::ZERO), |(_, from)| from)
+        known.map_or(Need::From(Offset::ZERO), |(_, need)| need)
     }
 }
 

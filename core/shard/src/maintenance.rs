@@ -300,9 +300,8 @@ impl Maintenance {
                 let held = hold::retention_end(replicas, slot, wall_ms);
                 let log = replicas.held_log(slot);
                 let takes = log.config.retention().preview(log, wall_ms).is_some();
-                let view = replicas.try_view().filter(|_| takes);
-                let jobs = view.and_then(|it| self.jobs.end((now.mono, wall_ms), it, log));
-                let end = held.into_iter().chain(jobs).fold(visible_end, Ord::min);
+                let jobs = takes.then(|| self.jobs.end((now.mono, wall_ms), replicas, slot));
+                let end = held.into_iter().chain(jobs.flatten()).fold(visible_end, Ord::min);
                 let before = log.log_start;
                 replicas.store.retain(slot, trusted, end);
                 let log = replicas.held_log(slot);
@@ -352,7 +351,7 @@ fn committed_to_compact(
     let state = view.image.partition(log.partition);
     let end = replicas.committed_end(slot);
     let has_closed = !log.config.is_tiered && log.segments.len() > 1;
-    let held = has_closed.then(|| jobs.end((now, wall_ms), view, log));
+    let held = has_closed.then(|| jobs.end((now, wall_ms), replicas, slot));
     let committed = Committed {
         end: held.flatten().map_or(end, |it| it.min(end)),
         is_on_all_replicas: state.is_some_and(|it| it.isr.len() == it.replicas.len()),

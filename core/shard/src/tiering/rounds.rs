@@ -63,7 +63,9 @@ impl Tiering {
             crate::hold::bucket_end(cx.replicas, log, local.waiting_bytes, eviction.wall_ms);
         if settings.retention != Retention::default() || settings.compaction.is_some() {
             let now = (cx.now.mono, eviction.wall_ms);
-            settings.jobs = cx.maintenance.jobs.of(now, view, log);
+            let (jobs, unknown_from) = cx.maintenance.jobs.of(now, cx.replicas, slot);
+            settings.jobs = jobs;
+            settings.held_from = settings.held_from.into_iter().chain(unknown_from).min();
         }
         Some(Facts {
             heads,
