@@ -52,7 +52,12 @@ impl JobHolds {
     }
 
     /// Where retention and compaction end on the disk, if jobs may wait there.
-    pub(crate) fn end(&mut self, now: (Mono, i64), replicas: &Replicas, slot: LogSlot) -> Option<Offset> {
+    pub(crate) fn end(
+        &mut self,
+        now: (Mono, i64),
+        replicas: &Replicas,
+        slot: LogSlot,
+    ) -> Option<Offset> {
         let (log, (hold, unknown_from)) = (replicas.held_log(slot), self.of(now, replicas, slot));
         let ends = log.segments.iter().skip(1).map(|it| it.base_offset);
         let mut segments = log.segments.iter().zip(ends.chain([log.log_end]));
@@ -72,7 +77,10 @@ impl JobHolds {
         replicas: &Replicas,
         slot: LogSlot,
     ) -> (Option<JobHold>, Option<Offset>) {
-        let (partition, end) = (replicas.held_log(slot).partition, replicas.committed_end(slot));
+        let (partition, end) = (
+            replicas.held_log(slot).partition,
+            replicas.committed_end(slot),
+        );
         let view = replicas.try_view().filter(|view| {
             let topic = view.image.topic(partition.topic_id);
             topic.is_some_and(|it| !it.name.is_internal())

@@ -301,7 +301,10 @@ impl Maintenance {
                 let log = replicas.held_log(slot);
                 let takes = log.config.retention().preview(log, wall_ms).is_some();
                 let jobs = takes.then(|| self.jobs.end((now.mono, wall_ms), replicas, slot));
-                let end = held.into_iter().chain(jobs.flatten()).fold(visible_end, Ord::min);
+                let end = held
+                    .into_iter()
+                    .chain(jobs.flatten())
+                    .fold(visible_end, Ord::min);
                 let before = log.log_start;
                 replicas.store.retain(slot, trusted, end);
                 let log = replicas.held_log(slot);

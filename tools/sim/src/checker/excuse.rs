@@ -75,13 +75,13 @@ excuses! {
     ForgottenHighWatermark "forgotten-high-watermark":
         "After a crash a replica may show an older high watermark, although compaction has taken transactions that ended behind it.",
     PassedByLogStart "passed-by-log-start":
-        "A share group finishes the records that a leader's log start has passed, and passes over their acknowledgements.",
+        "A share group finishes the records that a leader's log start has passed, and passes over their acknowledgements. With a delay and without `retention.ms`, retention may pass no unfinished one.",
     ResetOffsets "reset-offsets":
         "A share group delivers records again from the offset to which it was reset, and after its offsets were deleted. A change without a clear answer may be made at any later time.",
     ClockAhead "clock-ahead":
         "The end of a back-off is stored as a time of day. It comes early by as much as a leader's clock is ahead of the one that stored it.",
     UnseenAttempts "unseen-attempts":
-        "Each ShareFetch whose answer was lost may have used up one attempt of a record.",
+        "Each ShareFetch whose answer was lost may have used up one attempt of a record. A redrive still has to find that record.",
     LaggingMetadata "lagging-metadata":
         "A broker judges logins, rights and quotas by its own metadata, which may lack a change that was acknowledged.",
     FailingDisk "failing-disk":

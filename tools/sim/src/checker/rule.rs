@@ -390,7 +390,8 @@ impl Rule {
             Self::Unfinished => (
                 "skipped by a share group",
                 "Every committed record is in the end accepted, rejected, exhausted, cancelled or \
-                 expired. The rejected and the exhausted ones are the dead letters, if the group has those.",
+                 expired. The rejected and the exhausted ones are the dead letters, if the group has those. Otherwise the \
+                 group keeps the offsets of the exhausted ones. Retention waits for a group with a delay.",
             ),
             Self::IdleFetch => (
                 "idle fetch",

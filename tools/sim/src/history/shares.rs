@@ -40,6 +40,8 @@ pub enum ShareFact {
         /// The first offset that is not finished.
         start: i64,
     },
+    /// The same answer had these spans, which the group with this number has given up and can redrive.
+    GivenUp(u16, Place, Vec<Range<i64>>),
     /// When all was over, the auditor has taken records until the start offset had come to this end.
     Drained {
         /// The group's number.

@@ -38,6 +38,12 @@ pub(super) fn fact(names: &Names, fact: &ShareFact) -> String {
             start,
             ..
         } => format!("group {group} starts at {start} of {}", names.place(*place)),
+        ShareFact::GivenUp(group, place, spans) => {
+            format!(
+                "group {group} has given up {spans:?} of {}",
+                names.place(*place)
+            )
+        }
         ShareFact::Drained {
             group, place, end, ..
         } => format!("group {group} has come to {end} of {}", names.place(*place)),

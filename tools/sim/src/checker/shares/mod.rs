@@ -13,6 +13,7 @@
 mod locks;
 mod order;
 mod outcome;
+mod retention;
 #[cfg(test)]
 mod tests;
 mod timeline;
@@ -182,6 +183,9 @@ impl Shares {
 
     /// The world's word that a shard has got metadata.
     pub(super) fn learns(&mut self, shard: (BrokerId, u16), view: &ClusterView) {
+        if view.has_share_groups() {
+            *self.outcome.keeps_given_up.get_or_insert(true) &= view.has_share_extensions();
+        }
         let groups = self.context.groups.keys().copied();
         self.metadata.insert(shard, Metadata::of(view, groups));
     }
@@ -314,7 +318,9 @@ impl Shares {
             } => {
                 let queue = self.queues.entry((*group, *place)).or_default();
                 queue.starts(now, *asked, *start);
+                self.outcome.given_up.remove(&(*group, *place));
             }
+            ShareFact::GivenUp(group, place, spans) => self.outcome.keep(*group, *place, spans),
             ShareFact::Drained {
                 group,
                 place,

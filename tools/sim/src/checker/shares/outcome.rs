@@ -1,6 +1,7 @@
-//! What has become of each record when all is over: it is accepted, rejected, exhausted, cancelled or expired.
+//! What has become of each record when all is over: it is accepted, rejected, cancelled, expired, or kept for a redrive.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use chronik_model::{Mono, TopicId};
 use rustc_hash::FxHashMap;
@@ -19,6 +20,14 @@ pub(super) struct Outcome {
     /// Group, partition and end.
     pub(super) drained: Vec<(u16, Place, Option<Part>, i64)>,
     pub(super) letters: Vec<DeadLetter>,
+    /// What the last description has said of each group and partition.
+    pub(super) given_up: BTreeMap<(u16, Place), Vec<Range<i64>>>,
+    /// Whether all levels with share groups in this run have stored that.
+    pub(super) keeps_given_up: Option<bool>,
+    /// The first job that retention has taken too early.
+    pub(super) broken: Option<(Rule, String)>,
+    /// The topics with retention, of which nobody has asked to delete records.
+    retained: Vec<TopicId>,
     scans: BTreeMap<Place, Log>,
     /// What transactions have written. After the scan, only what they have committed.
     written: BTreeMap<Part, (Log, bool)>,
@@ -33,6 +42,10 @@ impl Outcome {
             && *cleanup == Cleanup::Compaction
         {
             self.compacted.push(*topic);
+        } else if let Fact::Created { topic, cleanup, .. } = fact {
+            (self.retained).extend((*cleanup == Cleanup::Retention).then_some(*topic));
+        } else if let Fact::DeletingRecords { place, .. } = fact {
+            self.retained.retain(|it| *it != place.topic);
         } else if let Fact::Sent {
             place,
             values,
@@ -64,6 +77,14 @@ impl Outcome {
         }
     }
 
+    pub(super) fn keep(&mut self, group: u16, place: Place, spans: &[Range<i64>]) {
+        self.given_up.insert((group, place), spans.to_vec());
+    }
+
+    pub(super) fn is_trimmed_by_retention_only(&self, place: Place) -> bool {
+        self.retained.contains(&place.topic)
+    }
+
     fn log(&self, place: Place, part: Option<Part>) -> Option<&Log> {
         let Some(part) = part else {
             return self.scans.get(&place);
@@ -84,12 +105,15 @@ struct Audit<'a> {
     scene: Scene<'a>,
     queue: &'a Queue,
     letters: BTreeMap<i64, DeadLetter>,
+    /// What a redrive would copy without dead letters; `None` if the level has not always stored that.
+    given_up: Option<&'a [Range<i64>]>,
     /// When the last change of offsets began that was surely made.
     era: Mono,
 }
 
 impl Shares {
     pub(super) fn check_outcome(&self) -> Finding {
+        self.outcome.broken.clone().map_or(Ok(()), Err)?;
         let unused = Queue::default();
         for &(group, place, part, end) in &self.outcome.drained {
             let scene = self.context.scene(group, place);
@@ -99,7 +123,10 @@ impl Shares {
             let letters = self.outcome.letters.iter();
             let letters = letters.filter(|it| (it.group, it.place) == (group, place));
             let made = scene.changes.iter().rfind(|it| it.ended != Mono::MAX);
+            let kept = self.outcome.given_up.get(&(group, place));
+            let kept = kept.map_or(&[][..], Vec::as_slice);
             let audit = Audit {
+                given_up: (self.outcome.keeps_given_up == Some(true)).then_some(kept),
                 era: made.map_or(Mono(0), |it| it.began),
                 queue: self.queues.get(&(group, place)).unwrap_or(&unused),
                 letters: letters.map(|it| (it.offset, *it)).collect(),
@@ -192,6 +219,10 @@ impl Audit<'_> {
                 return Ok(());
             }
             let what = format!("{offset} is not accepted, and its dead letter is {letter:?}");
+            return Err((Rule::Unfinished, what));
+        }
+        if (self.given_up).is_some_and(|all| !all.iter().any(|it| it.contains(&offset))) {
+            let what = format!("{offset} is finished without a verdict, and no redrive finds it");
             return Err((Rule::Unfinished, what));
         }
         let deliveries = record.into_iter().flat_map(|it| &it.deliveries);

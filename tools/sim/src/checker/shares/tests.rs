@@ -396,6 +396,20 @@ fn every_record_is_accepted_rejected_exhausted_or_expired() {
 }
 
 #[test]
+fn a_record_that_is_given_up_stays_known_whatever_answers_were_lost() {
+    for (kept, broken) in [(0..1, None), (1..2, Some(Rule::Unfinished))] {
+        let mut story = story();
+        story.checker.shares.outcome.keeps_given_up = Some(true);
+        story
+            .works(0, 2, Release)
+            .ask(2, &[])
+            .answer(2, End::Unknown);
+        story.tell(0, ShareFact::GivenUp(GROUP.number, PLACE, vec![kept]));
+        assert_eq!(story.ends(&[0]).broken, broken);
+    }
+}
+
+#[test]
 fn a_reset_and_the_first_delivery_say_where_a_group_begins() {
     let after = |start, end| {
         story()

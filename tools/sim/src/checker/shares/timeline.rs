@@ -130,6 +130,12 @@ impl Timeline {
         (self.since(from)).any(|it| it.settings(group).delay_ms.is_some())
     }
 
+    /// Whether every leader from this time on has had a delay.
+    pub(super) fn has_kept_delay(&self, group: u16, from: Mono) -> bool {
+        let mut periods = self.since(from).peekable();
+        periods.peek().is_some() && periods.all(|it| it.settings(group).delay_ms.is_some())
+    }
+
     /// Whether every leader from this time on has stored the ends of back-offs.
     pub(super) fn stores_backoff(&self, from: Mono) -> bool {
         self.since(from).all(|it| it.metadata.stores_backoff)

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::ErrorCode;
 use chronik_model::batch::{RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
+use chronik_model::{ErrorCode, GivenUpSpans};
+use chronik_protocol::own::shares::{Field, GIVEN_UP_TAG};
 use chronik_protocol::share::{DescribeShareGroupOffsetsRequest, OffsetsGroup, OffsetsTopic};
 
 use super::admin::set_jobs;
@@ -172,6 +173,11 @@ pub(super) async fn describe(
                 asked: client.asked,
                 start: it.start_offset,
             });
+            let kept = it.tags.get(&GIVEN_UP_TAG).map(GivenUpSpans::decode);
+            if let Some(Ok(kept)) = kept {
+                let spans = kept.spans.iter().map(|(first, end)| first.0..end.0);
+                client.share(ShareFact::GivenUp(group, place, spans.collect()));
+            }
         }
     }
     Some(starts)
