@@ -144,11 +144,11 @@ fn carry_out(
         }));
     }
     leave_gaps(&mut fillings, plan.options.skipped_offsets(), cluster)?;
-    notes.extend(groups::restore_settings(plan, cluster));
+    notes.extend(groups::restore_settings(plan, cluster)?);
     Work::new(("restored", "groups"), None)
         .run(&plan.groups, &others, |cluster, it| commit(it, cluster))?;
     for group in &plan.share_groups {
-        notes.extend(groups::restore(group, cluster)?);
+        groups::restore(group, cluster)?;
     }
     // The second pass checks every end, and mends a log that has lost records while the others were filled.
     for _pass in 0..2 {

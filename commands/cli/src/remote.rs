@@ -11,6 +11,7 @@ mod recover;
 mod returning;
 mod schemas;
 mod sending;
+mod shares;
 pub mod simulated;
 mod status;
 mod trim;

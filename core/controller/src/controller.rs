@@ -37,7 +37,7 @@ use crate::image::MetadataImage;
 use crate::members::Member;
 use crate::raft_consensus::RaftConsensus;
 use crate::record::{MetadataRecord, decode_batch, encode_batch, level_of, members_of_entry};
-use crate::registry::gap_after_election;
+use crate::registry::{gap_after_election, tiering_with};
 use crate::replay::ReplayError;
 use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings};
 use crate::snapshot::decode_with_delta;
@@ -357,6 +357,7 @@ impl Controller {
             self.wall_ms,
             &records,
         ));
+        added.extend(tiering_with(&active.pending, registry_topic, &records));
         if !added.is_empty() {
             records.to_mut().extend(added);
             data = encode_batch(&records);

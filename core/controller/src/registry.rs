@@ -1,6 +1,7 @@
 //! The topic of the schema registry is not deleted by mistake. If it loses its schemas all the same, the entry that takes them
-//! also leaves a [gap](chronik_model::schema_ids) in their ids.
+//! also leaves a [gap](chronik_model::schema_ids) in their ids. It is tiered with the first topic that is.
 
+use chronik_model::config::TopicTiering;
 use chronik_model::schema_ids::{FLOOR_KEY, floor_beyond, floor_of};
 use chronik_model::tier::ReturnStep;
 use chronik_model::{ErrorCode, Level, TopicId};
@@ -61,6 +62,54 @@ pub(crate) fn gap_after_election(
         })
     };
     (records.iter().any(is_unclean)).then(|| gap_record(image, wall_ms))?
+}
+
+/// The record that tiers the registry's topic, if `records` tier another one, or create it beside a tiered one. A value that
+/// somebody has given it stays, and a recovery brings the value of its catalog.
+pub(crate) fn tiering_with(
+    image: &MetadataImage,
+    registry_topic: &str,
+    records: &[MetadataRecord],
+) -> Option<MetadataRecord> {
+    let (mut created, mut switches) = (None, Vec::new());
+    for record in records {
+        if let MetadataRecord::TopicCreated { topic_id, name } = record
+            && name.as_str() == registry_topic
+        {
+            created = Some(*topic_id);
+        } else if let MetadataRecord::ConfigSet(set) = record
+            && set.key == TopicTiering::KEY
+        {
+            switches.push(set);
+        } else if matches!(record, MetadataRecord::Tier(TierRecord::Attach(_))) {
+            return None;
+        }
+    }
+    let is_on = |it: &&ConfigSet| {
+        it.value
+            .as_ref()
+            .is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+    };
+    let is_due = switches.iter().any(is_on)
+        || (created.is_some() && image.topics().any(|it| TopicTiering::is_on(&it.configs)));
+    if !is_due || image.level() < Level::TWO || image.catalogs().is_stopped {
+        return None;
+    }
+    let is_free = |it: &TopicImage| {
+        !it.configs.contains_key(TopicTiering::KEY)
+            && image.attachment(it.id).is_none()
+            && it.identities().all(|it| image.heads(it).is_none())
+    };
+    let present = image.topic_by_name(registry_topic).filter(|it| is_free(it));
+    let target = ConfigTarget::Topic(created.or_else(|| present.map(|it| it.id))?);
+    let is_chosen = switches.iter().any(|it| it.target == target);
+    (!is_chosen).then(|| {
+        MetadataRecord::ConfigSet(ConfigSet {
+            target,
+            key: TopicTiering::KEY.to_owned(),
+            value: Some("true".to_owned()),
+        })
+    })
 }
 
 /// The floor behind the next gap, unless the level has no floor.

@@ -9,7 +9,7 @@ use chronik_model::tier::Head;
 use chronik_model::{LeaderEpoch, TopicId, TopicPartition};
 use chronik_status::{Gap, HeldBack};
 use chronik_tier::ask::{Ask, Reply};
-use chronik_tier::catalog::CommittedOffset;
+use chronik_tier::catalog::{CommittedOffset, StoredShare};
 use chronik_tier::format::Many;
 use chronik_tier::manifest::Aborted;
 use chronik_tier::outcomes::{Ending, Question};
@@ -79,7 +79,7 @@ pub enum TierInput {
     Read(u64, Vec<Option<Outcome>>),
     /// Readers of this shard's partitions that were told [`Outcome::Loading`] should ask again.
     Woken(Vec<Seat>),
-    /// The next groups behind this id, of a partition of `__consumer_offsets`: [`TierNews::Groups`] follows.
+    /// The next groups behind this id, of a partition of `__consumer_offsets` or `__share_group_state`: [`TierNews::Groups`] follows.
     Groups(Leadership, Option<String>),
 }
 
@@ -116,6 +116,8 @@ pub struct Stock {
 pub struct GroupsPage {
     /// Those that have offsets, by id.
     pub groups: Vec<(String, Many<CommittedOffset>)>,
+    /// Only from a state coordinator.
+    pub shares: Vec<StoredShare>,
     /// The next page begins behind this id; `None` after the last one.
     pub after: Option<String>,
 }

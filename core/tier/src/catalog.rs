@@ -1,12 +1,15 @@
-//! What a cluster needs beside its partitions to come back from its bucket: the catalog, and the offsets of groups.
+//! What a cluster needs beside its partitions to come back from its bucket: the catalog, and the progress of groups.
 
 use bytes::Bytes;
 use chronik_model::codec::own;
 use chronik_model::tier::CatalogToken;
 pub use chronik_model::tier::CatalogTopic as Topic;
-use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, fields};
+use chronik_model::{
+    LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition, fields,
+};
 
 use crate::format::{BODY_AT, Many, Sealed, require};
+use crate::name;
 
 /// One object in `catalog/`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -60,6 +63,55 @@ pub struct CommittedOffset {
     pub committed_ms: i64,
 }
 
+/// One object in `shares/`: the share-partitions of one state coordinator. Level 4.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ShareStates {
+    /// When it was made, in ms since the Unix epoch.
+    pub written_ms: i64,
+    /// Those that have a start offset.
+    pub states: Many<StoredShare>,
+}
+
+/// Where a share group is in one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StoredShare {
+    /// The group.
+    pub group: String,
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The leader epoch whose log it is about, if that is known.
+    pub written_epoch: LeaderEpoch,
+    /// All offsets below it are finished.
+    pub start: Offset,
+    /// Its ranges and its supplement, as AlterShareGroupOffsets takes them.
+    pub progress: Bytes,
+}
+
+/// What a coordinator writes of its groups. It is the time of the writing as an i64, and then the progress.
+pub trait OfCoordinator: Sealed + 'static {
+    /// The folder of these objects.
+    const FOLDER: &'static str;
+
+    /// When it was made, in ms since the Unix epoch.
+    fn written_ms(&self) -> i64;
+}
+
+impl OfCoordinator for GroupOffsets {
+    const FOLDER: &'static str = name::GROUPS;
+
+    fn written_ms(&self) -> i64 {
+        self.written_ms
+    }
+}
+
+impl OfCoordinator for ShareStates {
+    const FOLDER: &'static str = name::SHARES;
+
+    fn written_ms(&self) -> i64 {
+        self.written_ms
+    }
+}
+
 impl Catalog {
     /// The token in the bytes of a catalog, which need not be whole.
     pub(crate) fn token_in(bytes: &[u8]) -> Option<CatalogToken> {
@@ -86,7 +138,17 @@ impl Sealed for GroupOffsets {
     }
 }
 
+impl Sealed for ShareStates {
+    const MAGIC: [u8; 4] = *b"CTSH";
+
+    fn check(&self) -> Result<(), &'static str> {
+        Ok(())
+    }
+}
+
 fields! { own:
+    struct ShareStates { written_ms, states }
+    struct StoredShare { group, partition, written_epoch, start, progress }
     struct Catalog { token, number, written_ms, contents }
     struct Contents { cluster_id, topics, deleted, records }
     struct GroupOffsets { written_ms, groups }

@@ -7,7 +7,7 @@ use chronik_model::tier::{Catalogs, Head, Refusal};
 use chronik_model::{IntoBTree, Offset, TopicId, TopicPartition};
 
 use crate::ask::Batches;
-use crate::catalog::{Catalog, GroupOffsets};
+use crate::catalog::{Catalog, OfCoordinator};
 use crate::format::{FormatError, MAX_SEALED_BYTES, Sealed};
 use crate::job::{Failure, Io, Job};
 use crate::manifest::{Base, Entry};
@@ -65,25 +65,27 @@ pub(crate) async fn first_whole(
     Err(Failure::NoCatalog)
 }
 
-/// The newest offsets that are whole of each partition of `__consumer_offsets`, and why other objects can not be read. An older
+/// The newest object that is whole of each coordinator, and why other objects can not be read. An older
 /// object may have groups that are deleted. Leader epochs do not tell which is older: a copy of the cluster may have had higher ones.
 #[must_use]
-pub fn group_offsets(
+pub fn group_offsets<T: OfCoordinator>(
     retry_policy: RetryPolicy,
-) -> Job<Result<Vec<Result<GroupOffsets, Failure>>, Failure>> {
+) -> Job<Result<Vec<Result<T, Failure>>, Failure>> {
     Job::new(retry_policy, async move |io| {
-        let mut newest = BTreeMap::<_, GroupOffsets>::new();
+        let mut newest = BTreeMap::<_, T>::new();
         let (mut failures, mut after) = (Vec::new(), String::new());
         loop {
-            let listed = io.list(name::GROUPS, &after, LISTED_GROUPS).await?;
-            let writers = listed.iter().map(|it| (it, name::groups_writer(&it.name)));
+            let listed = io.list(T::FOLDER, &after, LISTED_GROUPS).await?;
+            let writers = listed
+                .iter()
+                .map(|it| (it, name::groups_writer(T::FOLDER, &it.name)));
             for (it, partition) in writers.filter_map(|(it, writer)| Some((it, writer?.0))) {
                 // Its coordinator may have replaced it by a larger one since the listing.
                 let all = 0..MAX_SEALED_BYTES.into();
-                let known_ms = newest.get(&partition).map(|it| it.written_ms);
-                let open = |bytes| GroupOffsets::open(&bytes);
+                let known_ms = newest.get(&partition).map(T::written_ms);
+                let open = |bytes| T::open(&bytes);
                 match io.get(&it.name, all, open).await {
-                    Ok(offsets) if Some(offsets.written_ms) < known_ms => {}
+                    Ok(offsets) if Some(offsets.written_ms()) < known_ms => {}
                     Ok(offsets) => drop(newest.insert(partition, offsets)),
                     Err(failure) => failures.push(Err(failure)),
                 }
@@ -141,7 +143,7 @@ pub fn unclaimed(
     limit: usize,
     retry_policy: RetryPolicy,
 ) -> Job<Result<Vec<String>, Failure>> {
-    let own = [name::CATALOGS, name::GROUPS].map(str::to_owned);
+    let own = [name::CATALOGS, name::GROUPS, name::SHARES].map(str::to_owned);
     let claimed: BTreeSet<_> = topics
         .iter()
         .copied()

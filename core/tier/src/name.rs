@@ -7,6 +7,8 @@ use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition
 pub const CATALOGS: &str = "catalog/";
 /// The folder of the groups' offsets.
 pub const GROUPS: &str = "groups/";
+/// The folder of the share groups' states.
+pub const SHARES: &str = "shares/";
 
 /// What an object of a partition holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -116,17 +118,17 @@ pub fn catalog_number(name: &str) -> Option<u64> {
     (of_catalog(number) == name).then_some(number)
 }
 
-/// The name of the offsets that the leader of a partition of `__consumer_offsets` writes in `epoch`.
+/// The name of what the coordinator of a partition writes in `epoch` to [`GROUPS`] or [`SHARES`].
 #[must_use]
-pub fn of_groups(partition: PartitionIndex, epoch: LeaderEpoch) -> String {
-    format!("{GROUPS}{:010}.{:010}", partition.0, epoch.0)
+pub fn of_groups(folder: &str, partition: PartitionIndex, epoch: LeaderEpoch) -> String {
+    format!("{folder}{:010}.{:010}", partition.0, epoch.0)
 }
 
 /// The arguments of [`of_groups`] that give this name.
 #[must_use]
-pub fn groups_writer(name: &str) -> Option<(PartitionIndex, LeaderEpoch)> {
-    let (partition, epoch) = name.strip_prefix(GROUPS)?.split_once('.')?;
+pub fn groups_writer(folder: &str, name: &str) -> Option<(PartitionIndex, LeaderEpoch)> {
+    let (partition, epoch) = name.strip_prefix(folder)?.split_once('.')?;
     let partition = PartitionIndex(partition.parse().ok()?);
     let epoch = LeaderEpoch(epoch.parse().ok()?);
-    (of_groups(partition, epoch) == name).then_some((partition, epoch))
+    (of_groups(folder, partition, epoch) == name).then_some((partition, epoch))
 }

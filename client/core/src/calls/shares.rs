@@ -125,9 +125,13 @@ pub fn read_share_state(
 ) -> TypedCall<ReadShareGroupStateRequest, BTreeMap<(TopicId, i32), SharePartitionState>> {
     let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|same| {
         let partitions = same.iter().map(|(_, index)| {
+            // Chronik tells the epochs of a state to a read with a number. Without a leader epoch, that fences nobody.
+            let number = (SEQUENCE_TAG, Bytes::copy_from_slice(&1_i64.to_be_bytes()));
+            let tags = (leader_epoch == LeaderEpoch::NONE).then_some(number);
             PartitionData::default()
                 .with_partition(*index)
                 .with_leader_epoch(leader_epoch.0)
+                .with_unknown_tagged_fields(tags.into_iter().into_btree())
         });
         ReadStateData::default()
             .with_topic_id(messages::uuid(same[0].0))
@@ -164,3 +168,5 @@ pub fn share_leader_epoch(
 /// The tagged fields of a partition for [`ShareRanges::plain`] and [`ShareRanges::whole`].
 const RANGES_TAG: i32 = 10_000;
 const PROGRESS_TAG: i32 = 10_001;
+/// That of a partition in a read of its state.
+const SEQUENCE_TAG: i32 = 10_000;

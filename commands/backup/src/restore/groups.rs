@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use chronik_cli::CommandError::{self, Usage};
 use chronik_cli::transfer::cluster::{Cluster, Listed, Owner};
-use chronik_cli::transfer::state::SharePartition;
+use chronik_cli::transfer::state::{Settings, SharePartition};
 use chronik_client::ClientResult;
+use chronik_mirror::share_state::{DELAY_KEY, form_of_delay};
 use chronik_model::IntoBTree;
 
 use super::plan::Plan;
 use crate::snapshot::ShareGroup;
 
-const DELAY_KEY: &str = "chronik.share.delay.ms";
 const CHOOSE: &str = "choose with --groups NAMES or --groups none";
 
 /// Finds what speaks against restoring the share groups of a plan, or against another group in the place of one.
@@ -33,7 +33,12 @@ pub(super) fn check(
     {
         return Err(Usage(format!("{error}. Repair that, or {CHOOSE}")));
     }
+    for (name, settings) in &plan.group_settings {
+        check_delay(name, settings, cluster)?;
+    }
     for group in groups {
+        let forms = group.partitions.iter().filter_map(|it| it.state().form());
+        cluster.check_share_forms(&group.name, forms)?;
         let (name, found) = (&group.name, existing.get(&group.name));
         if found.is_some_and(|it| !it.is_share) {
             return Err(Usage(format!(
@@ -49,39 +54,35 @@ pub(super) fn check(
     Ok(())
 }
 
-/// Sets the state of a share group that has its settings. Members may have joined since an earlier run did so. Returns notes.
-pub(super) fn restore(
-    group: &ShareGroup,
-    cluster: &mut Cluster,
-) -> Result<Vec<String>, CommandError> {
-    let name = &group.name;
-    match cluster.set_share_state(name, &group.partitions) {
-        Err(_) if is_in_place(group, cluster)? => return Ok(Vec::new()),
-        result => result?,
+/// Refuses a group whose jobs would run earlier here than with these settings.
+fn check_delay(name: &str, settings: &Settings, cluster: &mut Cluster) -> Result<(), CommandError> {
+    let Some(form) = form_of_delay(settings) else {
+        return Ok(());
+    };
+    cluster.check_share_forms(name, [form].into_iter())?;
+    let delay = |it: &Settings| it.get(DELAY_KEY)?.trim().parse::<i64>().ok();
+    let own = delay(&cluster.settings(Owner::Group(name))?.0);
+    match own.zip(delay(settings)).filter(|(own, old)| own < old) {
+        Some((own, old)) => Err(Usage(format!(
+            "group {name} had {DELAY_KEY}={old} and has {own} here, so its jobs would run early. Delete that setting first, or {CHOOSE}"
+        ))),
+        None => Ok(()),
     }
-    let (mut waiting, mut has_cancelled, mut notes) = (0_u64, false, Vec::new());
-    for state in group.partitions.iter().map(SharePartition::state) {
-        waiting = waiting.saturating_add(state.supplement.waiting);
-        has_cancelled |= !state.supplement.cancelled.is_empty();
-    }
-    if (waiting > 0 || has_cancelled) && !cluster.takes_share_progress()? {
-        notes.push(format!(
-            "share group {name} gets its waiting and cancelled records at once, and the finished ones behind a waiting one again, as this cluster is below feature version 3. To avoid that, finish its upgrade, delete the topics and restore again"
-        ));
-    } else if waiting > 0
-        && let Ok((own, _)) = cluster.settings(Owner::Group(name))
-        && own.get(DELAY_KEY).is_none_or(|it| it == "-1")
-    {
-        notes.push(format!(
-            "share group {name} has no delay here, so it gets its waiting records at once. Before you start its members, run: config set --group {} {DELAY_KEY}=MILLISECONDS",
-            chronik_client::quoted(name)
-        ));
-    }
-    Ok(notes)
 }
 
-/// Gives groups the settings that they had. A value of the cluster's own stays. Returns notes.
-pub(super) fn restore_settings(plan: &Plan<'_>, cluster: &mut Cluster) -> Vec<String> {
+/// Sets the state of a share group that has its settings. Members may have joined since an earlier run did so.
+pub(super) fn restore(group: &ShareGroup, cluster: &mut Cluster) -> Result<(), CommandError> {
+    match cluster.set_share_state(&group.name, &group.partitions) {
+        Err(_) if is_in_place(group, cluster)? => Ok(()),
+        result => Ok(result?),
+    }
+}
+
+/// Gives groups the settings that they had. A value of the cluster's own stays. Returns notes, and fails only for a delay.
+pub(super) fn restore_settings(
+    plan: &Plan<'_>,
+    cluster: &mut Cluster,
+) -> Result<Vec<String>, CommandError> {
     let mut notes = Vec::new();
     for (name, settings) in &plan.group_settings {
         let mut wanted = (*settings).clone();
@@ -100,11 +101,15 @@ pub(super) fn restore_settings(plan: &Plan<'_>, cluster: &mut Cluster) -> Vec<St
         // The others need not be lost with a value that this cluster does not allow.
         for (key, value) in wanted.into_iter().filter(|_| set.is_err()) {
             let alone = cluster.set(owner, &[(key.clone(), value.clone())].into_btree());
+            if key == DELAY_KEY {
+                alone?;
+                continue;
+            }
             let note = |why| format!("{key}={value} of group {name} is not restored: {why}");
             notes.extend(alone.err().map(note));
         }
     }
-    notes
+    Ok(notes)
 }
 
 /// Whether the cluster has all start offsets of the group.

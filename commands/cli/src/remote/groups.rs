@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::IntoBTree;
-use chronik_tier::catalog::{CommittedOffset, GroupOffsets};
+use chronik_tier::catalog::{CommittedOffset, GroupOffsets, OfCoordinator};
 use chronik_tier::inspect;
 
 use super::bucket::Bucket;
@@ -24,16 +24,27 @@ pub(super) struct Stored {
 
 pub(super) fn read(bucket: &Bucket) -> Result<Stored, CommandError> {
     let mut stored = Stored::default();
-    let objects = bucket.run(inspect::group_offsets);
-    for object in objects.map_err(|failure| bucket.failed(&failure))? {
-        match object {
-            Ok(offsets) => stored.take(offsets),
-            // A new coordinator has replaced it.
-            Err(failure) if failure.is_absent() => {}
-            Err(failure) => stored.faults.push(bucket.fault(&failure)?),
-        }
+    for offsets in objects(bucket, &mut stored.faults)? {
+        stored.take(offsets);
     }
     Ok(stored)
+}
+
+/// The newest object of each coordinator. Those that can not be read are added to `faults`.
+pub(super) fn objects<T: OfCoordinator>(
+    bucket: &Bucket,
+    faults: &mut Vec<String>,
+) -> Result<Vec<T>, CommandError> {
+    let (mut whole, all) = (Vec::new(), bucket.run(inspect::group_offsets::<T>));
+    for object in all.map_err(|failure| bucket.failed(&failure))? {
+        match object {
+            Ok(object) => whole.push(object),
+            // A new coordinator has replaced it.
+            Err(failure) if failure.is_absent() => {}
+            Err(failure) => faults.push(bucket.fault(&failure)?),
+        }
+    }
+    Ok(whole)
 }
 
 impl Stored {

@@ -19,6 +19,7 @@ use super::groups::{self, ByPartition};
 use super::plan::{Plan, check_not_foreign};
 use super::schemas::leave_gap;
 use super::sending::{attach_again, send_records, send_topics};
+use super::shares::Shares;
 use super::{Tiered, holes, nodes, partition_of, verify};
 use crate::args::GlobalArgs;
 use crate::error::CommandError::{self, Failed, Usage};
@@ -33,7 +34,7 @@ const FENCE_TIME: Duration = Duration::from_secs(120);
 const MAX_LOST_OFFSETS: i64 = 1 << 36;
 
 /// What a cluster that comes back from its bucket is told.
-const NOT_IN_A_BUCKET: &str = "a bucket has no users, tokens, secret settings, settings of single brokers, mirrors or open transactions: set up again what you had. It has no offsets of share groups: reset them before members start";
+const NOT_IN_A_BUCKET: &str = "a bucket has no users, tokens, secret settings, settings of single brokers, mirrors or open transactions: set up again what you had";
 
 /// Arguments of `remote recover`.
 #[derive(Debug, Clone, Args)]
@@ -74,14 +75,16 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> CommandResult {
     }
     let mut plan = Plan::make(&bucket, &catalog.contents, &mut cluster, &tiers)?;
     fit_replicas(&mut plan, args.replicas, brokers)?;
-    let faults = faults(&bucket, &plan, !damaged.is_empty())?;
+    let mut faults = faults(&bucket, &plan, !damaged.is_empty())?;
     let stored = groups::read(&bucket)?;
+    let shares = Shares::read(&bucket, &plan, &mut faults)?;
     let losses = Vec::from_iter(faults.iter().chain(&plan.losses).cloned());
     let mut notes = [&losses[..], &stored.faults].concat();
     if args.dry_run {
         return Ok(describe(&catalog, &plan, notes, true).into());
     }
     check_losses(&losses, args.accept_data_loss)?;
+    shares.check(&mut cluster, &plan)?;
     let gaps = gaps(&mut cluster, &plan, &stored, args.skip)?;
     cluster.recover(Recovery::Begin, "begin the recovery")?;
     let mut finish = || {
@@ -91,7 +94,8 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> CommandResult {
         send_topics(&mut cluster, &mut plan)?;
         notes.extend(attach_again(&mut cluster, &mut plan)?);
         let ends = ends(&mut cluster, &plan)?;
-        let restored = stored.restore(&mut cluster, &ends, &plan.replaced)?;
+        let mut restored = stored.restore(&mut cluster, &ends, &plan.replaced)?;
+        restored.0 += shares.restore(&mut cluster, &ends)?;
         cluster.recover(last_step(&catalog, &damaged), "end the recovery")?;
         Ok::<_, CommandError>(restored)
     };

@@ -8,6 +8,8 @@
 //!
 //! Being empty at the source does not open a group: a client must also have tried to join or commit
 //! here. Groups are often empty for a moment, and a standby would stop following their offsets.
+//!
+//! A share group is held too, and is never opened: members can join once their topics are promoted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,6 +20,7 @@ use chronik_model::{ErrorCode, Mono, fields, mutant};
 use super::offsets::record::OffsetValue;
 use super::request::{CommittedPartition, GroupRequest};
 use super::response::{GroupResponse, JoinResponse};
+use super::share::ShareGroup;
 use super::{CoordinatorRecord, Group, Groups, Step};
 use crate::outcome::Record;
 use crate::record::{Versions, versioned};
@@ -186,6 +189,19 @@ impl Groups {
         Some(refusal)
     }
 
+    /// The mirror at whose source a share group lives, if a member that joins with these topics would run its jobs again.
+    pub(super) fn holder_of_jobs(
+        &self,
+        step: &Step<'_>,
+        group_id: &str,
+        topics: &[String],
+    ) -> Option<&str> {
+        let mark = self.marks.get(group_id)?;
+        let is_held = mark.value.stage == MirrorStage::Held && mark.counts(step);
+        let waits = is_held && topics.iter().any(|it| step.topics.awaits_promotion(it));
+        waits.then_some(&*mark.value.mirror)
+    }
+
     /// Tombstones of the marks whose mirror follows no topic any more.
     pub(super) fn lapsed_marks(&self, step: &Step<'_>) -> Vec<CoordinatorRecord> {
         // The question looks at topics, so it is asked once for each mirror.
@@ -221,7 +237,9 @@ impl Groups {
     /// Whether the mirror may write to the group.
     fn gives_way(&self, step: &Step<'_>, request: &MirrorGroup) -> bool {
         let group_id = request.group_id.as_str();
-        let is_idle = self.get(group_id).is_none_or(Group::is_disposable)
+        let is_idle_share = self.of::<ShareGroup>(group_id).is_some_and(Group::is_empty)
+            && request.offsets.as_ref().is_none_or(Vec::is_empty);
+        let is_idle = (is_idle_share || self.get(group_id).is_none_or(Group::is_disposable))
             && self.pending.of_group(group_id).is_none();
         let is_free = match self.marks.get(group_id).filter(|mark| mark.counts(step)) {
             Some(Mark { value, .. }) => {
@@ -246,7 +264,8 @@ impl Groups {
                 stage: MirrorStage::Held,
             }),
         }];
-        records.extend(self.get(group_id).map_or_else(Vec::new, Group::tombstones));
+        let group = self.get(group_id).filter(|it| it.is_disposable());
+        records.extend(group.map_or_else(Vec::new, Group::tombstones));
         for (topic, partitions) in self.offsets.of_group(group_id).into_iter().flatten() {
             records.extend(partitions.iter().map(|(partition, value)| {
                 let commit_ms = step.now.wall_ms;

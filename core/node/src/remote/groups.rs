@@ -1,11 +1,12 @@
-//! The committed offsets of the groups that this node coordinates go to the bucket, one coordinator at a time, if they changed.
+//! The committed offsets and share-partitions that this node coordinates go to the bucket, one coordinator at a time, if they changed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use chronik_messages::{GroupsPage, Leadership, OFFSETS_TOPIC, TierInput};
-use chronik_model::Mono;
-use chronik_tier::catalog::GroupOffsets;
+use chronik_messages::{GroupsPage, Leadership, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TierInput};
+use chronik_model::{Form, Mono};
+use chronik_tier::catalog::{GroupOffsets, ShareStates};
+use chronik_tier::format::Many;
 use chronik_tier::groups::{Fingerprint, write};
 use chronik_tier::{Failure, Input, Job};
 
@@ -23,30 +24,38 @@ pub(super) struct Groups {
 
 #[derive(Debug)]
 struct Coordinator {
+    /// It is looked at in every task interval. A share group that a recovery does not know of would skip its jobs.
+    has_shares: bool,
     due: Mono,
     written: Option<Fingerprint>,
 }
 
 #[derive(Debug)]
 enum Work {
-    /// The shard gives the groups page by page, so that no step of it is long.
-    Collecting(GroupOffsets),
+    /// The shard gives the groups page by page, so that no step of it is long. It began at this time, in ms since 1970.
+    Collecting(GroupsPage, i64),
     Writing(Job<Result<Fingerprint, Failure>>),
 }
 
 impl Groups {
-    /// Finds the partitions of `__consumer_offsets` that this node leads.
+    /// Finds the partitions of `__consumer_offsets` and `__share_group_state` that this node leads.
     pub(super) fn look(&mut self, cx: &mut Context<'_>) {
         let (view, mut known) = (cx.view, std::mem::take(&mut self.coordinators));
-        let topic = view.image.topic_by_name(OFFSETS_TOPIC);
-        let Some(topic) = topic.filter(|_| cx.shared.is_admitted && view.is_current) else {
-            return self.failure = None;
-        };
-        for (partition, state) in topic.identities().zip(topic.partitions.iter()) {
-            if state.leader == Some(view.node_id) {
+        for (name, has_shares) in [(OFFSETS_TOPIC, false), (SHARE_STATE_TOPIC, true)] {
+            let is_allowed =
+                !has_shares || view.image.level() >= Form::Field("share states").level();
+            let topic = view.image.topic_by_name(name);
+            let Some(topic) =
+                topic.filter(|_| cx.shared.is_admitted && view.is_current && is_allowed)
+            else {
+                continue;
+            };
+            let partitions = topic.identities().zip(topic.partitions.iter());
+            for (partition, state) in partitions.filter(|it| it.1.leader == Some(view.node_id)) {
                 let epoch = state.leader_epoch;
                 let leadership = Leadership { partition, epoch };
                 let coordinator = known.remove(&leadership).unwrap_or_else(|| Coordinator {
+                    has_shares,
                     due: cx.spread(cx.interval()),
                     written: None,
                 });
@@ -71,12 +80,14 @@ impl Groups {
             return;
         };
         let upload = Duration::from_millis(cx.view.broker.remote.upload_ms.unsigned_abs());
-        coordinator.due = cx.spread(upload.min(LONGEST_INTERVAL).max(cx.interval()));
-        let offsets = GroupOffsets {
-            written_ms: cx.now.wall_ms,
-            ..GroupOffsets::default()
-        };
-        self.work = Some((*leadership, Work::Collecting(offsets)));
+        coordinator.due = cx.spread(match coordinator.has_shares {
+            true => cx.interval(),
+            false => upload.min(LONGEST_INTERVAL).max(cx.interval()),
+        });
+        self.work = Some((
+            *leadership,
+            Work::Collecting(GroupsPage::default(), cx.now.wall_ms),
+        ));
         cx.tell_shard_of(leadership.partition, TierInput::Groups(*leadership, None));
     }
 
@@ -86,26 +97,47 @@ impl Groups {
         page: Option<GroupsPage>,
         cx: &mut Context<'_>,
     ) {
-        let is_its =
-            |it: &mut (Leadership, Work)| it.0 == leadership && matches!(it.1, Work::Collecting(_));
-        let Some((_, Work::Collecting(mut offsets))) = self.work.take_if(is_its) else {
+        let is_its = |it: &mut (Leadership, Work)| {
+            it.0 == leadership && matches!(it.1, Work::Collecting(..))
+        };
+        let Some((_, Work::Collecting(mut all, written_ms))) = self.work.take_if(is_its) else {
             return;
         };
         let Some(coordinator) = self.coordinators.get_mut(&leadership) else {
             return;
         };
-        let Some(GroupsPage { groups, after }) = page else {
+        let Some(GroupsPage {
+            groups,
+            shares,
+            after,
+        }) = page
+        else {
             // It is still loading.
             return coordinator.due = cx.spread(cx.interval());
         };
-        offsets.groups.0.extend(groups);
+        all.groups.extend(groups);
+        all.shares.extend(shares);
         if after.is_some() {
-            self.work = Some((leadership, Work::Collecting(offsets)));
+            self.work = Some((leadership, Work::Collecting(all, written_ms)));
             return cx.tell_shard_of(leadership.partition, TierInput::Groups(leadership, after));
         }
         let writer = (leadership.partition.partition, leadership.epoch);
         let retry_policy = cx.shared.config.retry_policy;
-        let job = write(writer, offsets, coordinator.written, retry_policy);
+        let (groups, states, written) = (Many(all.groups), Many(all.shares), coordinator.written);
+        let job = match coordinator.has_shares {
+            true => write(
+                writer,
+                ShareStates { written_ms, states },
+                written,
+                retry_policy,
+            ),
+            false => write(
+                writer,
+                GroupOffsets { written_ms, groups },
+                written,
+                retry_policy,
+            ),
+        };
         self.work = Some((leadership, Work::Writing(job)));
         self.step(Input::Time, cx);
     }
@@ -135,7 +167,7 @@ impl Groups {
 
     pub(super) fn deadline(&self) -> Option<Mono> {
         match &self.work {
-            Some((_, Work::Collecting(_))) => None,
+            Some((_, Work::Collecting(..))) => None,
             Some((_, Work::Writing(job))) => job.deadline(),
             None => self.coordinators.values().map(|it| it.due).min(),
         }

@@ -424,9 +424,9 @@ fn offsets_of_groups_are_written_when_they_have_changed() {
         (id.to_owned(), Many(vec![committed]))
     };
     let in_bucket = |bench: &Bench| {
-        let found = bench
-            .bucket
-            .inspect(inspect::group_offsets(RetryPolicy::default()));
+        let found = bench.bucket.inspect(inspect::group_offsets::<
+            chronik_tier::catalog::GroupOffsets,
+        >(RetryPolicy::default()));
         Vec::from_iter(found.unwrap().into_iter().map(|it| it.unwrap().groups.0))
     };
     let mut bench = Bench::new(&[]);

@@ -248,8 +248,11 @@ fn names_sort_by_offset_and_only_ours_are_read() {
     assert_eq!(name::catalog_number("catalog/7"), None);
     let writer = (PartitionIndex(49), LeaderEpoch(2));
     assert_eq!(
-        name::groups_writer(&name::of_groups(writer.0, writer.1)),
+        name::groups_writer(
+            name::GROUPS,
+            &name::of_groups(name::GROUPS, writer.0, writer.1)
+        ),
         Some(writer)
     );
-    assert_eq!(name::groups_writer("groups/49.2"), None);
+    assert_eq!(name::groups_writer(name::GROUPS, "groups/49.2"), None);
 }

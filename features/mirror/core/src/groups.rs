@@ -97,7 +97,7 @@ pub async fn prepare(source: &Cluster, here: &Cluster, name: &str) -> Result<(),
         return Ok(());
     };
     let sharing = source::share_groups(&listed, &scope);
-    shares::check_settings((source, here), &scope, &sharing).await
+    shares::check((source, here), &scope, &sharing).await
 }
 
 /// Stores the last offsets of these topics, and the last state of their share groups. It opens no group, and may be repeated.
@@ -125,7 +125,10 @@ pub async fn finish(
     let held: BTreeSet<String> = held.map(|it| it.name).into_btree();
     let listed = source::all_groups(source).await?;
     let chosen = listed.keys().filter(|it| scope.document.groups.has(it));
-    let asked = chosen.chain(&held).cloned().into_btree();
+    let consumers = chosen
+        .chain(&held)
+        .filter(|it| !source::is_share(&listed, it));
+    let asked = consumers.cloned().into_btree();
     let as_of_ms = handle.now().wall_ms;
     let mut copies = Vec::new();
     for (group, offsets) in source::offsets(source, &listed, asked, &scope.names(), true).await {

@@ -1,13 +1,19 @@
-//! Where a share group stands in one partition, on its way to another cluster. Mirrors and backups both carry it.
+//! Where a share group stands in one partition, on its way to another cluster. Mirrors, backups and buckets carry it.
+
+use std::collections::BTreeMap;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use chronik_client_core::calls::{self, SharePartitionState, ShareRanges, ShareStart};
-use chronik_model::Offset;
+use chronik_model::{Form, LeaderEpoch, Offset};
 use chronik_share::state::{
-    DeliveryState, SUPPLEMENT_TAG, StoredRange, Supplement, decode_progress, encode_progress,
+    DeliveryState, Extension, SUPPLEMENT_TAG, StoredRange, Supplement, decode_progress,
+    encode_progress,
 };
+
+/// The setting with the delay of a share group.
+pub const DELAY_KEY: &str = "chronik.share.delay.ms";
 
 /// Most partitions, ranges and cancelled spans of one request together, unless a single partition has more.
 const PARTS_AT_ONCE: usize = 2_000;
@@ -15,6 +21,8 @@ const PARTS_AT_ONCE: usize = 2_000;
 const MOST_RANGES: usize = 14_000;
 /// Chronik's tagged field of a range, with the end of its back-off.
 const BACKOFF_TAG: i32 = 10_000;
+/// That of a partition, with the leader epochs of its last read and of its last write.
+const EPOCHS_TAG: i32 = 10_000;
 
 /// The state of a share-partition, without the epochs of its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -62,6 +70,21 @@ impl ShareState {
         }))
     }
 
+    /// What the feature version of a cluster must have, or else its jobs would run early, or although they are cancelled.
+    #[must_use]
+    pub fn form(&self) -> Option<Form<'static>> {
+        let Supplement {
+            stretches,
+            cancelled,
+            extension,
+            ..
+        } = &self.supplement;
+        if *extension != Extension::default() {
+            return Some(Form::Field("share extension"));
+        }
+        (!stretches.is_empty() || !cancelled.is_empty()).then_some(Form::Tag(91, 10_001))
+    }
+
     /// Forgets the offsets from `end` on, which other records will have.
     pub fn cut(&mut self, end: Offset) {
         self.start = self.start.min(end);
@@ -107,7 +130,9 @@ impl ShareState {
             .then(|| encode_progress(&self.ranges, &self.supplement))
     }
 
-    fn decode(start: Offset, bytes: &Bytes) -> Option<Self> {
+    /// The state with this start offset and progress; `None` if that is malformed.
+    #[must_use]
+    pub fn decode(start: Offset, bytes: &Bytes) -> Option<Self> {
         let (ranges, supplement) = decode_progress(bytes)?;
         Some(Self {
             start,
@@ -131,6 +156,21 @@ impl ShareState {
         self.cut(end.max(self.start));
         self.supplement.cancelled = cancelled;
     }
+}
+
+/// The same as [`ShareState::form`] for a group with these settings.
+#[must_use]
+pub fn form_of_delay(settings: &BTreeMap<String, String>) -> Option<Form<'static>> {
+    let delay = settings.get(DELAY_KEY).filter(|it| *it != "-1");
+    delay.map(|_| Form::Key(DELAY_KEY))
+}
+
+/// The leader epoch whose log a state is about, if the answer names it.
+#[must_use]
+pub fn written_epoch(answer: &SharePartitionState) -> Option<LeaderEpoch> {
+    let epochs = answer.unknown_tagged_fields.get(&EPOCHS_TAG)?;
+    let written = i32::from_be_bytes(*epochs.get(4..)?.first_chunk()?);
+    (written >= 0).then_some(LeaderEpoch(written))
 }
 
 /// The offsets from the first to before the second, in a state with Kafka's number. `None` if no state can have them, and their

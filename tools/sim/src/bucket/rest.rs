@@ -48,7 +48,9 @@ impl Bucket {
     /// One that arrives after its topic has left the bucket may miss the last sweep, and stays for good.
     fn may_stay(&self, view: &ClusterView, text: &str) -> bool {
         let Some(name) = self.parse(text) else {
-            return text.starts_with(name::CATALOGS) || text.starts_with(name::GROUPS);
+            return [name::CATALOGS, name::GROUPS, name::SHARES]
+                .iter()
+                .any(|it| text.starts_with(it));
         };
         let (reach, topic) = (
             self.checks.published.get(&name.partition),

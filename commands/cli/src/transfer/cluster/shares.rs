@@ -3,10 +3,13 @@
 use std::collections::BTreeMap;
 
 use chronik_client::{ClientResult, OrRefused, Target, call_coordinator, calls, check};
-use chronik_mirror::share_state::{ShareState, set_calls};
-use chronik_model::{ErrorCode, Form, LeaderEpoch, NodeId, TopicId};
+use chronik_mirror::share_state::{ShareState, set_calls, written_epoch};
+use chronik_model::{
+    ErrorCode, Form, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName,
+};
 
 use super::Cluster;
+use crate::error::CommandError;
 use crate::transfer::state::SharePartition;
 
 /// Partitions of a share group by topic id and index.
@@ -66,15 +69,31 @@ impl Cluster {
                 if state.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
                     why = Self::LACKS_CLUSTER_ACTION;
                 }
-                if let Some((position, state)) =
+                let written = written_epoch(&state);
+                if let Some((position, mut state)) =
                     positions.get_mut(&key).zip(ShareState::of_answer(&state))
                 {
+                    // Its leader cuts a state after a loss of records only when a member fetches.
+                    if let Some(end) = written.and_then(|it| self.epoch_end(position, it)) {
+                        state.cut(end);
+                    }
                     position.set_state(&state);
                     unread.retain(|it| *it != key);
                 }
             }
         }
         unread.is_empty().then_some(()).ok_or(why)
+    }
+
+    /// Where a leader epoch ends in the log. `None` if its leader does not tell, and then no records are read either.
+    fn epoch_end(&mut self, position: &SharePartition, epoch: LeaderEpoch) -> Option<Offset> {
+        let (topic, index) = (TopicName::new(&position.topic).ok()?, position.partition);
+        let name = (topic.clone(), PartitionIndex(index));
+        let call = calls::epoch_ends(&[(name, LeaderEpoch::NONE, epoch)]);
+        let found = self.with_retries(Some(&topic), |it| {
+            it.call_leader((&topic, index), &call, "compare a share group with its log")
+        });
+        Some(found.ok()?.1).filter(|it| *it >= Offset::ZERO)
     }
 
     /// Kafka 4.4 refuses a read without a leader epoch. The stored one fences nobody either.
@@ -107,8 +126,18 @@ impl Cluster {
         Ok(())
     }
 
-    /// Whether [`Self::set_share_state`] brings waiting and cancelled records and the ends of back-offs.
-    pub fn takes_share_progress(&mut self) -> ClientResult<bool> {
-        self.has_form(Form::Tag(91, 10_001))
+    /// Refuses a share group that needs these [forms](ShareState::form), if the cluster's feature version lacks one.
+    pub fn check_share_forms(
+        &mut self,
+        group: &str,
+        forms: impl Iterator<Item = Form<'static>>,
+    ) -> Result<(), CommandError> {
+        match forms.max_by_key(|it| it.level()) {
+            Some(form) if !self.has_form(form)? => Err(CommandError::Usage(format!(
+                "share group {group} needs feature version {}, or else jobs would run early, run although they are cancelled, or be forgotten. Upgrade all nodes, and run `chronik cluster upgrade --finalize` first",
+                form.level()
+            ))),
+            Some(_) | None => Ok(()),
+        }
     }
 }

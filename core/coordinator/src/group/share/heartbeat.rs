@@ -38,6 +38,12 @@ impl Groups {
         beat: &ShareHeartbeat,
     ) -> Result<ConsumerHeartbeatResponse, Refusal> {
         check_request(group_id, beat)?;
+        let topics = beat.subscribed_topic_names.as_deref().unwrap_or_default();
+        if let Some(mirror) = self.holder_of_jobs(step, group_id, topics) {
+            let message =
+                format!("The group lives at the source of mirror {mirror} until the promotion.");
+            return Err(Refusal::new(ErrorCode::CoordinatorLoadInProgress, message));
+        }
         if beat.member_epoch > 0 && self.get(group_id).is_none() {
             let message = format!("Share group {group_id} not found.");
             return Err(Refusal::new(ErrorCode::GroupIdNotFound, message));

@@ -307,6 +307,7 @@ impl Bench {
                 let page = GroupsPage {
                     after: next.as_ref().map(|it| it.0.clone()),
                     groups: Vec::from_iter(next),
+                    shares: Vec::new(),
                 };
                 self.tell(TierNews::Groups(leadership, Some(page)));
             }

@@ -1,9 +1,10 @@
-//! The committed offsets of one coordinator, for the bucket.
+//! The committed offsets or the share-partitions of one coordinator, for the bucket.
 
 use chronik_coordinator::StoredOffset;
 use chronik_messages::{GroupsPage, Leadership};
 use chronik_model::{LeaderEpoch, PartitionIndex};
-use chronik_tier::catalog::CommittedOffset;
+use chronik_share::state::{ShareKey, StateCoordinator, encode_progress};
+use chronik_tier::catalog::{CommittedOffset, StoredShare};
 use chronik_tier::format::Many;
 
 use crate::coordinators::{Coordinators, State};
@@ -21,6 +22,10 @@ impl Coordinators {
         after: Option<&str>,
     ) -> Option<GroupsPage> {
         let slot = replicas.slot_of(leadership.partition)?;
+        if let Some(hosted) = self.share_state.hosted.get(&slot) {
+            let answers = hosted.state == State::Ready && hosted.leader_epoch == leadership.epoch;
+            return shares_page(answers.then_some(&hosted.machine)?, after);
+        }
         let hosted = self.groups.hosted.get(&slot)?;
         if hosted.state != State::Ready || hosted.leader_epoch != leadership.epoch {
             return None;
@@ -39,6 +44,27 @@ impl Coordinators {
         }
         Some(page)
     }
+}
+
+fn shares_page(coordinator: &StateCoordinator, after: Option<&str>) -> Option<GroupsPage> {
+    let after = after.map_or(Some(None), |it| ShareKey::parse(it).map(Some))?;
+    let (mut page, mut weight) = (GroupsPage::default(), 0);
+    for (key, state) in coordinator.states(after.as_ref()) {
+        page.shares
+            .extend(state.start_offset.map(|start| StoredShare {
+                group: key.group.to_string(),
+                partition: key.partition,
+                written_epoch: state.written_epoch,
+                start,
+                progress: encode_progress(&state.ranges, &state.supplement),
+            }));
+        weight += 1 + state.ranges.len();
+        if weight >= PAGE_WEIGHT {
+            page.after = Some(key.to_string());
+            break;
+        }
+    }
+    Some(page)
 }
 
 fn committed(stored: StoredOffset<'_>) -> CommittedOffset {

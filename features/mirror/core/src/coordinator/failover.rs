@@ -74,7 +74,7 @@ fn lags(partitions: &[LocatedPartition], ends: &[Ends], now_ms: i64) -> (Vec<Str
     }
     let seconds = oldest_ms.map(|it| now_ms.saturating_sub(it).max(0) / 1000 + 1);
     let since =
-        seconds.map(|it| format!("What the source took in the last {it} s may be missing."));
+        seconds.map(|it| format!("What the source took in the last {it} s may be missing, also a part of any transaction that it committed then."));
     let unknown =
         (!unknown.is_empty()).then(|| format!("The lag of {} is not known.", listed(&unknown)));
     let sum = format!("The last known lag is {sum} offsets.");

@@ -113,8 +113,11 @@ impl Follower {
 
         let held = marks.iter().filter(|(_, it)| is_held(**it)).map(|it| it.0);
         let chosen = listed.keys().filter(|it| scope.document.groups.has(it));
+        let consumers = chosen
+            .chain(held)
+            .filter(|it| !source::is_share(&listed, it));
         let (opened, others): (BTreeSet<_>, _) =
-            (chosen.chain(held).cloned()).partition(|it| standing(it) == Some(Standing::Opened));
+            (consumers.cloned()).partition(|it| standing(it) == Some(Standing::Opened));
         for group in opened {
             let is_split = listed.get(&group).is_some_and(|it| it.has_members);
             let note = is_split.then(|| "it has members at the source again".to_owned());

@@ -15,11 +15,12 @@ use chronik_client_core::BrokerError;
 use chronik_client_core::calls::{self, ConfigEdits, ConfigResource, PartitionName};
 use chronik_messages::ClusterView;
 use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, PartitionIndex, TopicId, TopicName};
+use chronik_protocol::own::handover::GroupAction;
 
 use super::follower::active;
-use super::{Ends, Scope, here, source};
+use super::{Ends, Scope, copy, here, source};
 use crate::runtime::{Cluster, Failure, Target};
-use crate::share_state::{ShareState, set_calls};
+use crate::share_state::{DELAY_KEY, ShareState, form_of_delay, set_calls};
 
 /// The chosen share groups of the source, from each list that the follower of consumer groups reads until they are taken.
 pub(crate) type ListedShares = Rc<RefCell<Option<BTreeSet<String>>>>;
@@ -94,28 +95,16 @@ pub(crate) async fn follow(
     Box::pin(pass.run(groups)).await
 }
 
-/// Fails for a group of these topics whose settings the source hides. Without its delay, its jobs would run early here.
-pub(super) async fn check_settings(
+/// Fails for a group of these topics whose jobs could run early here, or although they are cancelled.
+pub(super) async fn check(
     clusters: (&Cluster, &Cluster),
     scope: &Scope,
     groups: &BTreeSet<String>,
 ) -> Result<(), String> {
     let mut copied = Copied::default();
-    let mut pass = Pass::new(clusters, scope, &mut copied, Turn::Following);
     for group in groups {
-        let call = calls::describe_configs(&[ConfigResource::Group(group.clone())], &[]);
-        let answer = clusters
-            .0
-            .call(&Target::Any, &call)
-            .await?
-            .remove(group.as_str());
-        if matches!(answer, Some(Err(it)) if it.is(ErrorCode::GroupAuthorizationFailed))
-            && !Box::pin(pass.starts(group)).await?.is_empty()
-        {
-            return Err(format!(
-                "the settings of share group {group} are not copied, so its jobs could run early. Give the mirror's user DescribeConfigs on the group"
-            ));
-        }
+        let mut pass = Pass::new(clusters, scope, &mut copied, Turn::Following);
+        Box::pin(pass.check(group)).await?;
     }
     Ok(())
 }
@@ -195,6 +184,46 @@ impl<'a> Pass<'a> {
         self.failure.map_or(Ok(self.notes), Err)
     }
 
+    async fn check(&mut self, group: &str) -> Result<(), String> {
+        let call = calls::describe_configs(&[ConfigResource::Group(group.to_owned())], &[]);
+        let settings = match self.source.call(&Target::Any, &call).await?.remove(group) {
+            // Kafka has neither delays nor cancellations.
+            Some(Ok(it))
+                if it.own.contains_key(DELAY_KEY) || it.inherited.contains_key(DELAY_KEY) =>
+            {
+                Some(it.own)
+            }
+            Some(Err(it)) if it.is(ErrorCode::GroupAuthorizationFailed) => None,
+            Some(Ok(_) | Err(_)) | None => return Ok(()),
+        };
+        // What the source does not tell now, the last pass waits for.
+        let known = Box::pin(self.starts(group)).await;
+        if known.as_ref().is_ok_and(BTreeMap::is_empty) {
+            return Ok(());
+        }
+        let Some(settings) = settings else {
+            known?;
+            return Err(format!(
+                "the settings of share group {group} are not copied, so its jobs could run early. Give the mirror's user DescribeConfigs on the group"
+            ));
+        };
+        let states = Box::pin(self.states(group, &known.unwrap_or_default())).await;
+        let forms = states
+            .iter()
+            .flat_map(States::values)
+            .filter_map(ShareState::form);
+        let needed = forms
+            .chain(form_of_delay(&settings))
+            .map(|it| it.level())
+            .max();
+        let (level, what) = (
+            self.here.handle().view().image.level(),
+            format!("share group {group}"),
+        );
+        needed.map_or(Ok(()), |it| level.allows(&what, it))?;
+        self.notes.pop().map_or(Ok(()), Err)
+    }
+
     fn fail(&mut self, group: &str, failure: Failure) {
         use ErrorCode::{CoordinatorNotAvailable, RequestTimedOut};
         let passes = match failure.code() {
@@ -243,6 +272,7 @@ impl<'a> Pass<'a> {
             return Ok(States::new());
         }
         self.check_unused(group).await?;
+        Box::pin(self.hold(group)).await;
         self.copy_settings(group).await?;
         let mut states = self.states(group, &known).await?;
         // The group would read partitions that were added since its last member from offset 0. Here it can not tell them from others.
@@ -284,6 +314,22 @@ impl<'a> Pass<'a> {
             return Err(Failure::Refused(ErrorCode::NonEmptyGroup, why.to_owned()));
         }
         Ok(())
+    }
+
+    /// Has members wait here for the promotion. The next pass asks again.
+    async fn hold(&self, group: &str) {
+        let handle = self.here.handle();
+        let scope = active(handle, &self.scope.name).filter(|_| self.turn == Turn::Following);
+        if let Some(scope) = scope {
+            let mut held = copy(
+                group.to_owned(),
+                GroupAction::Hold,
+                Vec::new(),
+                handle.now().wall_ms,
+            );
+            held.note = "a share group: its members wait here for the promotion".to_owned();
+            drop(here::store(self.here, &scope, vec![held]).await);
+        }
     }
 
     async fn copy_settings(&mut self, group: &str) -> Result<(), Failure> {

@@ -110,6 +110,10 @@ pub(super) async fn offsets(
     join_all(calls).await.into_iter().flatten().into_btree()
 }
 
+pub(super) fn is_share(listed: &Listed, group: &str) -> bool {
+    listed.get(group).is_some_and(|it| it.is_share)
+}
+
 /// The share groups that the mirror has chosen.
 pub(super) fn share_groups(listed: &Listed, scope: &Scope) -> BTreeSet<String> {
     let chosen = (listed.iter()).filter(|(id, it)| it.is_share && scope.document.groups.has(id));

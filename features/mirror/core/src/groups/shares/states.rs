@@ -8,8 +8,9 @@ use chronik_model::{
 };
 
 use super::{CHECK_OFFSETS, Pass, States, Turn, coordinator};
+use crate::groups::source;
 use crate::runtime::{Failure, Target};
-use crate::share_state::ShareState;
+use crate::share_state::{ShareState, written_epoch};
 
 impl Pass<'_> {
     /// The topic id at the source and the start offset of each partition of the scope that the group knows.
@@ -63,7 +64,7 @@ impl Pass<'_> {
         let mut states: States = starts.into_btree();
         let mut unread: BTreeMap<_, _> =
             started.map(|(key, it)| ((it.0, key.1.0), key)).into_btree();
-        let mut is_refused = false;
+        let (mut is_refused, mut written) = (false, BTreeMap::new());
         // Each node answers for the partitions whose state it keeps.
         for node in self.source.nodes().await.unwrap_or_default() {
             let (node, keys) = (Target::Broker(node), Vec::from_iter(unread.keys().copied()));
@@ -74,11 +75,15 @@ impl Pass<'_> {
             is_refused |= matches!(answers, Err(Failure::Unsupported(_)));
             for (key, answer) in answers.unwrap_or_default() {
                 is_refused |= answer.error_code == ErrorCode::ClusterAuthorizationFailed.code();
-                if let Some(state) = ShareState::of_answer(&answer) {
-                    states.extend(unread.remove(&key).map(|it| (it.clone(), state)));
+                if let Some(state) = ShareState::of_answer(&answer)
+                    && let Some(name) = unread.remove(&key)
+                {
+                    written.extend(written_epoch(&answer).map(|it| (name.clone(), it)));
+                    states.insert(name.clone(), state);
                 }
             }
         }
+        Box::pin(self.cut_to_logs(&mut states, written)).await?;
         let loss = format!(
             "only the start offsets of share group {group} are copied, so finished and cancelled records behind them would come again"
         );
@@ -90,9 +95,60 @@ impl Pass<'_> {
             let why = format!(
                 "a coordinator of the state of share group {group} does not answer at the source"
             );
+            // Jobs that wait for their time are those that get cancelled.
+            if self
+                .here
+                .handle()
+                .view()
+                .share_config(group)
+                .delay_ms
+                .is_some()
+            {
+                return Err(Failure::Unreachable(why));
+            }
             self.do_without(Failure::Unreachable(why), &loss)?;
         }
         Ok(states)
+    }
+
+    /// A state is about the log as it was in the leader epoch of its last write. If the source has lost records since, its leader
+    /// cuts the state only when a member fetches.
+    async fn cut_to_logs(
+        &self,
+        states: &mut States,
+        written: BTreeMap<PartitionName, LeaderEpoch>,
+    ) -> Result<(), Failure> {
+        if written.is_empty() {
+            return Ok(());
+        }
+        let topics = source::topics(self.source, self.scope).await;
+        let (topics, mut by_leader) = (
+            topics.map_err(Failure::Unreachable)?,
+            BTreeMap::<_, Vec<_>>::new(),
+        );
+        let unled = |it: &PartitionName| {
+            Failure::Unreachable(format!("{} [{}] has no leader at the source", it.0, it.1.0))
+        };
+        for (name, epoch) in written {
+            let led = topics.get(&name.0).and_then(|it| it.partition(name.1));
+            if let Some(led) = led.filter(|it| it.leader_epoch > epoch) {
+                let leader = led.leader.ok_or_else(|| unled(&name))?;
+                by_leader
+                    .entry(leader)
+                    .or_default()
+                    .push((name, led.leader_epoch, epoch));
+            }
+        }
+        for (leader, asked) in by_leader {
+            let (leader, call) = (Target::Broker(leader), calls::epoch_ends(&asked));
+            for (name, answer) in self.source.call(&leader, &call).await? {
+                let end = answer.ok().ok_or_else(|| unled(&name))?.1;
+                if let Some(state) = states.get_mut(&name).filter(|_| end >= Offset::ZERO) {
+                    state.cut(end);
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn read(

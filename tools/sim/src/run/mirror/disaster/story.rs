@@ -191,7 +191,7 @@ impl<'a> Story<'a> {
         self.is_recovered = true;
         self.plan_faults(site);
         self.operator
-            .run_with_retries(site, &format!("remote recover {url}"))?;
+            .run_with_retries(site, &format!("remote recover {url} --skip 0"))?;
         if self.tiers_schemas {
             let logs = stand.until("a consumer", || audit::read(stand, site, &TIERED))?;
             self.schemas
