@@ -23,6 +23,7 @@ mod socket;
 mod status;
 mod stream;
 pub mod system;
+mod table;
 mod time;
 mod transport;
 mod writer;

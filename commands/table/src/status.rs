@@ -111,7 +111,7 @@ pub(crate) fn run(topic: Option<&TopicName>, client: &mut Client) -> ClientResul
 
 pub(crate) fn flush(topic: &TopicName, client: &mut Client) -> ClientResult<Output> {
     client.topic(topic, IfMissing::Fail)?;
-    let Some(mut table) = EnabledTable::all_of(client, std::slice::from_ref(topic))?.pop() else {
+    let Some(table) = EnabledTable::all_of(client, std::slice::from_ref(topic))?.pop() else {
         let advice =
             format!(". Switch it on with: config set --topic {topic} chronik.table.enable=true");
         let what = format!("flush the table of {topic}");

@@ -1,7 +1,8 @@
 //! AlterConfigs and IncrementalAlterConfigs (KIP-339) of topics, brokers, groups and client metrics.
 
-use chronik_model::config::{Subscription, is_state_key};
+use chronik_model::config::{Subscription, UNSET_DEFAULTS};
 use chronik_model::schema_ids::FLOOR_KEY;
+use chronik_model::table::TableState;
 use chronik_model::{ErrorCode, Principal};
 
 use crate::config_history::{ChangedKey, KEYS_PER_CHANGE, topic_id_of};
@@ -52,7 +53,8 @@ fn alter(
     request: &ResourceChanges,
     last_change: &mut u64,
 ) -> Result<Vec<MetadataRecord>, RequestError> {
-    let (target, current) = find(context, &request.resource)?;
+    let (target, current) = find(context, request)?;
+    let current = &current;
     if let Some(change) = origin.reverts {
         check_unchanged(context, change, &request.resource, &target, current).map_err(|why| {
             let message = format!("{why}; --force sets the old values all the same");
@@ -65,7 +67,7 @@ fn alter(
     }
     let mut altered = current.clone();
     // A tool that replaces all settings does not know of the floor, without which ids of lost schemas are given out again.
-    altered.retain(|key, _| *incremental || key == FLOOR_KEY || is_state_key(key));
+    altered.retain(|key, _| *incremental || key == FLOOR_KEY || key == UNSET_DEFAULTS);
     for change in &request.changes {
         apply(context, &target, change, current, &mut altered)?;
     }
@@ -99,7 +101,7 @@ fn alter(
     let sets = difference(&target, current, &altered);
     let anonymous = || Principal::ANONYMOUS.to_string();
     let mut history = Vec::with_capacity(sets.len());
-    let chosen = Vec::from_iter(sets.iter().filter(|it| !is_state_key(&it.key)));
+    let chosen = Vec::from_iter(sets.iter().filter(|it| is_chosen(&it.key)));
     for keys in chosen.chunks(KEYS_PER_CHANGE) {
         *last_change = last_change.saturating_add(1);
         history.extend(keys.iter().map(|set| {
@@ -121,6 +123,11 @@ fn alter(
         .chain(of_tiering)
         .chain(history)
         .collect())
+}
+
+/// Whether a key has the choice of an operator, which belongs in the history.
+fn is_chosen(key: &str) -> bool {
+    key != UNSET_DEFAULTS && !TableState::KEYS.contains(&key)
 }
 
 /// Whether the keys of a change of the history still are as it left them.
@@ -179,17 +186,18 @@ fn check_min_isr_is_shared(context: &Context<'_>, of_broker: &ConfigMap) -> Resu
 }
 
 /// Whose overrides, and what they are.
-fn find<'a>(
-    context: &Context<'a>,
-    resource: &ConfigResource,
-) -> Result<(ConfigTarget, &'a ConfigMap), RequestError> {
-    match resource {
+fn find(
+    context: &Context<'_>,
+    request: &ResourceChanges,
+) -> Result<(ConfigTarget, ConfigMap), RequestError> {
+    match &request.resource {
         ConfigResource::Topic(name) => {
             let topic = context.image.topic_by_name(name).ok_or_else(|| {
                 let message = format!("topic {name} does not exist");
                 RequestError::new(ErrorCode::UnknownTopicOrPartition, message)
             })?;
-            Ok((ConfigTarget::Topic(topic.id), &topic.configs))
+            let is_named = |key: &str| request.changes.iter().any(|it| it.key == key);
+            Ok((ConfigTarget::Topic(topic.id), topic.configs_for(is_named)))
         }
         ConfigResource::Broker(node_id) => {
             if let Some(unknown) = node_id.filter(|node| context.image.broker(*node).is_none()) {
@@ -197,15 +205,15 @@ fn find<'a>(
                 return Err(RequestError::new(ErrorCode::BrokerIdNotRegistered, message));
             }
             let configs = context.image.broker_configs(*node_id).unwrap_or(NO_CONFIGS);
-            Ok((ConfigTarget::Broker(*node_id), configs))
+            Ok((ConfigTarget::Broker(*node_id), configs.clone()))
         }
         ConfigResource::Group(group_id) => {
             let configs = context.image.group_configs(group_id).unwrap_or(NO_CONFIGS);
-            Ok((ConfigTarget::Group(group_id.clone()), configs))
+            Ok((ConfigTarget::Group(group_id.clone()), configs.clone()))
         }
         ConfigResource::Subscription(name) => {
             let configs = context.image.subscription(name).unwrap_or(NO_CONFIGS);
-            Ok((ConfigTarget::Subscription(name.clone()), configs))
+            Ok((ConfigTarget::Subscription(name.clone()), configs.clone()))
         }
     }
 }

@@ -7,6 +7,7 @@
 mod aside;
 mod cluster;
 mod elections;
+mod flushes;
 mod leadership;
 mod levels;
 mod live_settings;
@@ -43,6 +44,7 @@ use crate::request::{ConfigValidator, ControllerReply, ControllerRequest, Contro
 use crate::snapshot::decode_with_delta;
 use crate::succession::Succession;
 use elections::Election;
+use flushes::Flushing;
 use requests::Waiting;
 use witness::Witness;
 
@@ -99,6 +101,8 @@ struct Active {
     waiting: VecDeque<Waiting>,
     /// Those that wait for leaders to hand over first.
     elections: Vec<Election>,
+    /// Requests that wait for the writers of tables.
+    flushing: Vec<Flushing>,
     /// `None` for a broker that is alone.
     failover: Option<Failover>,
     /// Nodes that introduced themselves while a change of the members was under way, with the highest level that each knows.
@@ -251,6 +255,7 @@ impl Controller {
         self.follow_leadership(out);
         self.supervise(out);
         self.end_elections();
+        self.end_flushes(out);
         if watches_turn {
             self.watch_turn(out);
         }
@@ -268,7 +273,10 @@ impl Controller {
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
         let campaign = self.succession.filter(|_| !self.halted).map(|it| it.due);
-        campaign.into_iter().chain(self.snapshot_deadline()).min()
+        let active = self.active.iter().filter(|_| !self.halted);
+        let flushes = active.flat_map(|it| &it.flushing).map(|it| it.until);
+        let others = campaign.into_iter().chain(self.snapshot_deadline());
+        flushes.chain(others).min()
     }
 
     /// Whether [`ControllerInput::Tick`] is needed: not on a standalone server.

@@ -33,7 +33,7 @@ pub struct MetadataDelta {
     pub partitions_created: BTreeSet<TopicPartition>,
     /// Partitions that existed before and have another leader, epoch, ISR or replica set.
     pub partitions_changed: BTreeSet<TopicPartition>,
-    /// Topics whose overrides, restore, mirror or fence changed, new topics included.
+    /// Topics whose overrides, restore, mirror, fence or table changed, new topics included.
     pub topic_configs_changed: BTreeSet<TopicId>,
     /// Brokers whose dynamic overrides changed; `None` for those of all brokers.
     pub broker_configs_changed: BTreeSet<Option<NodeId>>,

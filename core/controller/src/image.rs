@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_model::mirror::Mirrored;
+use chronik_model::table::TableState;
 use chronik_model::{
     BrokerEpoch, LeaderEpoch, Level, NodeId, Offset, PartitionIndex, ProducerId, TopicId,
     TopicName, TopicPartition,
@@ -120,6 +121,8 @@ pub struct TopicImage {
     pub is_fenced: bool,
     /// What its replicas have had to give up for a mirror.
     pub cuts: LogCuts,
+    /// What is kept of its table.
+    pub table: TableState,
 }
 
 impl TopicImage {
@@ -127,6 +130,14 @@ impl TopicImage {
     #[must_use]
     pub fn is_restoring(&self) -> bool {
         self.restore.is_some_and(|restore| !restore.is_finished)
+    }
+
+    /// Its overrides for a request that names these keys. Only such a request sees the state of its table as settings.
+    #[must_use]
+    pub fn configs_for(&self, is_named: impl Fn(&str) -> bool) -> ConfigMap {
+        let mut configs = self.configs.clone();
+        configs.extend(self.table.settings().filter(|it| is_named(&it.0)));
+        configs
     }
 
     /// The identity of each partition, by index.

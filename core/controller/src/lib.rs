@@ -50,6 +50,7 @@ mod request_codec;
 mod restore;
 mod snapshot;
 mod succession;
+mod tables;
 mod tiers;
 mod topics;
 mod topics_create;

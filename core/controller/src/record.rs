@@ -11,6 +11,7 @@
 
 use bytes::Bytes;
 use chronik_model::codec::{Decode, Encode, Input, NoneAs, Present};
+use chronik_model::table::TableState;
 use chronik_model::{
     BrokerEpoch, Form, LeaderEpoch, Level, NodeId, PartitionIndex, ProducerId, TopicId, TopicName,
     fields,
@@ -122,6 +123,13 @@ pub enum MetadataRecord {
         /// The whole new state.
         restore: Restore,
     },
+    /// What is kept of the table of a topic changes. Level 4.
+    TableChanged {
+        /// The topic.
+        topic_id: TopicId,
+        /// The whole new state.
+        state: TableState,
+    },
 }
 
 /// A broker's registration. Replaying it also starts a new leader epoch in every partition that the
@@ -225,6 +233,7 @@ fields! { metadata:
         33 => Turn(turn),
         34 => Mirror(record) as [record with OwnDialect],
         35 => Tier(record) as [record with OwnDialect],
+        TABLE_CHANGED => TableChanged { topic_id, state } as [topic_id, state with OwnDialect],
         0x82 => EpochRetired(epoch),
         0x83 => ConfigChanged(changed),
         0x93 => Quota(change),
@@ -415,6 +424,7 @@ const PARTITION_CREATED: u8 = 4;
 const PARTITION_CHANGED: u8 = 8;
 const MEMBERS: u8 = 10;
 const BROKER_SET_ASIDE: u8 = 24;
+pub(crate) const TABLE_CHANGED: u8 = 37;
 
 const TARGET_TOPIC: u8 = 0;
 const TARGET_BROKER: u8 = 1;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use chronik_model::table::TableState;
 use chronik_model::{
     BrokerEpoch, LeaderEpoch, NodeId, Offset, PartitionIndex, ProducerId, TopicId, TopicName,
     TopicPartition,
@@ -116,6 +117,11 @@ impl MetadataImage {
             }
             MetadataRecord::TopicRestored { topic_id, restore } => {
                 self.topic_mut(*topic_id)?.restore = Some(*restore);
+                delta.topic_configs_changed.insert(*topic_id);
+                Ok(())
+            }
+            MetadataRecord::TableChanged { topic_id, state } => {
+                self.topic_mut(*topic_id)?.table.clone_from(state);
                 delta.topic_configs_changed.insert(*topic_id);
                 Ok(())
             }
@@ -272,6 +278,7 @@ impl MetadataImage {
             mirrored: None,
             is_fenced: false,
             cuts: imbl::OrdMap::new(),
+            table: TableState::default(),
         };
         self.topics.insert(topic_id, Arc::new(topic));
         self.topic_ids.insert(name.clone(), topic_id);
@@ -342,7 +349,11 @@ impl MetadataImage {
         let overrides = match &config.target {
             ConfigTarget::Topic(topic_id) => {
                 delta.topic_configs_changed.insert(*topic_id);
-                &mut self.topic_mut(*topic_id)?.configs
+                let topic = self.topic_mut(*topic_id)?;
+                if topic.table.set(&config.key, config.value.as_deref()) {
+                    return Ok(());
+                }
+                &mut topic.configs
             }
             ConfigTarget::Broker(node_id) => {
                 delta.broker_configs_changed.insert(*node_id);

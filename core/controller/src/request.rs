@@ -52,6 +52,10 @@ pub enum ControllerRequest {
     Mirror(chronik_model::mirror::MirrorChange),
     /// Changes a head or the catalogs of tiered storage; the reply is `Partitions`, with one result. Level 1.
     Tier(crate::tiers::TierRequest),
+    /// Changes what is kept of the table of a topic; the reply is `Partitions`, with one result. Level 4.
+    Table(TopicId, chronik_model::table::TableChange),
+    /// Waits until the tables of these topics have their records; the reply is `Partitions`, with one result for each. Level 4.
+    FlushTables(Vec<TopicId>),
     /// AlterPartitionReassignments.
     Reassign(Reassign),
     /// ElectLeaders.

@@ -54,6 +54,8 @@ fields! { metadata:
         53 => AlterQuotas(changes),
         57 => SetTransactionVersion(version),
         58 => RaiseLevel(request),
+        62 => Table(topic_id, change) as [topic_id, change with OwnDialect],
+        63 => FlushTables(topics),
         TURN => Turn(request),
         MIRROR => Mirror(change) as [change with OwnDialect],
         TIER => Tier(request) as [request with OwnDialect];

@@ -4,7 +4,8 @@
 
 use bytes::Bytes;
 use chronik_model::codec::{Encode, Input};
-use chronik_model::{Level, NodeId, Offset, PartitionIndex, ProducerId, mutant};
+use chronik_model::table::TableState;
+use chronik_model::{IntoBTree, Level, NodeId, Offset, PartitionIndex, ProducerId, mutant};
 
 use crate::codec::DecodeError;
 use crate::codec::metadata::{self, Reader};
@@ -130,6 +131,7 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     }
     for topic in image.topics() {
         write_topic(topic, &mut write);
+        write_table(image, topic, &mut write);
     }
     (image.mirrors.records().map(MetadataRecord::Mirror)).for_each(&mut write);
     (image.tiers.records().map(MetadataRecord::Tier)).for_each(&mut write);
@@ -190,6 +192,16 @@ fn write_topic(topic: &TopicImage, write: &mut impl FnMut(MetadataRecord)) {
     }
     (topic.mirror_records().map(MetadataRecord::Mirror)).for_each(&mut *write);
     write_configs(&ConfigTarget::Topic(topic.id), &topic.configs, write);
+}
+
+fn write_table(image: &MetadataImage, topic: &TopicImage, write: &mut impl FnMut(MetadataRecord)) {
+    if !image.has_table_records() {
+        let settings = topic.table.settings().into_btree();
+        write_configs(&ConfigTarget::Topic(topic.id), &settings, write);
+    } else if topic.table != TableState::default() {
+        let (topic_id, state) = (topic.id, topic.table.clone());
+        write(MetadataRecord::TableChanged { topic_id, state });
+    }
 }
 
 fn write_configs(

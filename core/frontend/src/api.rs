@@ -114,6 +114,7 @@ mod streams_group_heartbeat;
 mod streams_group_topology_description_update;
 pub(crate) mod support;
 mod sync_group;
+mod table;
 pub(crate) mod tokens;
 pub(crate) mod transactions;
 mod turn;
@@ -165,6 +166,9 @@ pub(crate) struct Context<'a> {
 /// Finishes a reply once the controller has answered and this node's view holds the answer.
 pub(crate) type AfterController =
     Box<dyn FnOnce(&Context<'_>, ControllerReply) -> Result<Bytes, HandlerError> + Send>;
+/// The same, but it may also go on with [`Outcome::Partitions`].
+pub(crate) type ThenPartitions =
+    Box<dyn FnOnce(&Context<'_>, ControllerReply) -> Result<Outcome, HandlerError> + Send>;
 /// Finishes a reply once every partition has answered, in the order of the operations.
 pub(crate) type AfterPartitions =
     Box<dyn FnOnce(&Context<'_>, Vec<PartitionAnswer>) -> Result<Bytes, HandlerError> + Send>;
@@ -197,6 +201,8 @@ pub(crate) enum Outcome {
     Refusal(Bytes, crate::Notice),
     /// Ask the controller; later requests of this connection wait.
     Controller(ControllerRequest, AfterController),
+    /// The same, and then perhaps the shards.
+    ControllerThen(ControllerRequest, ThenPartitions),
     /// Ask the shards that own the partitions.
     Partitions(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
     /// The same, and how large the volume is that they are on: that is the last answer.
@@ -442,6 +448,8 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::Clients, 0, 0, node_first, clients::handle, &[Describe.on(Cluster)]),
     row(ApiKey::ShareDetails, 0, 0, forward::share_leaders, shares::handle_details, &[Describe.on(Group), Describe.on(Topic)]),
     row(ApiKey::CancelRecords, 0, 0, forward::cancelling_leader, change_records::handle_cancel, &[Read.on(Group), Read.on(Topic)]),
+    row(ApiKey::Table, 0, 0, forward::table_leader, table::handle,
+        &[DescribeConfigs.on(Topic), AlterConfigs.on(Topic), ClusterAction.on(Cluster)]),
     row(ApiKey::ChangeRecords, 0, 0, forward::changing_leader, change_records::handle, &[Read.on(Group), Read.on(Topic)]),
 ];
 

@@ -250,7 +250,15 @@ impl Frontend {
                 self.start(now, id, outcome, out);
             }
             Outcome::Controller(request, finish) => {
-                let ticket = self.connections.push(id, Slot::Controller(finish));
+                self.start(
+                    now,
+                    id,
+                    Outcome::ControllerThen(request, crate::slots::replying(finish)),
+                    out,
+                );
+            }
+            Outcome::ControllerThen(request, then) => {
+                let ticket = self.connections.push(id, Slot::Controller(then));
                 self.connections.of_request(id).raise_barrier();
                 self.ask_controller(now, ticket, request, out);
             }

@@ -40,8 +40,8 @@ use std::sync::Arc;
 use chronik_controller::ControllerReply;
 use chronik_memory::Memory;
 use chronik_messages::{
-    Client, ClusterView, ConnectionId, FrontendId, FrontendInput, Identity, Loggers, ReplyPieces,
-    ShardReply, ShardRequest, Ticket,
+    Client, ClusterView, ConnectionId, FrontendId, FrontendInput, Identity, Loggers, ShardReply,
+    ShardRequest, Ticket,
 };
 use chronik_model::compression::Decompressor;
 use chronik_model::rng::Rng;
@@ -406,10 +406,7 @@ impl Frontend {
         let connection = self.connections.of_request(id);
         self.throttles
             .settle_mutations(now, connection, ticket.request, &mut reply);
-        let frame = finish(&self.context(now, id, None), reply);
-        self.connections
-            .fill(ticket, frame.map(ReplyPieces::One), out);
-        self.lower_barrier(now, id, out);
+        self.after_controller(now, ticket, (reply, finish), out);
     }
 
     fn apply_view(&mut self, now: Now, view: Arc<ClusterView>, out: &mut Vec<FrontendOutput>) {

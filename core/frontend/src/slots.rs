@@ -13,7 +13,10 @@ use chronik_model::{ErrorCode, Now, TopicPartition};
 use super::fetch::FetchSlot;
 use super::produce::ProduceSlot;
 use super::{Frontend, FrontendOutput};
-use crate::api::{AfterController, AfterGroup, AfterPartitions, AfterProducerId, Context, Next};
+use crate::api::{
+    AfterController, AfterGroup, AfterPartitions, AfterProducerId, Context, Next, Outcome,
+    ThenPartitions,
+};
 
 /// A request in flight.
 pub(crate) enum Slot {
@@ -32,7 +35,7 @@ pub(crate) enum Slot {
     /// Answers of partitions.
     Partitions(Box<PartitionsSlot>),
     /// The controller.
-    Controller(AfterController),
+    Controller(ThenPartitions),
     /// Answers of other nodes.
     Forwarded,
     /// A producer id.
@@ -118,7 +121,37 @@ impl AskPartition for Box<TxnRequest> {
     }
 }
 
+/// Goes on with the reply that `finish` makes.
+pub(super) fn replying(finish: AfterController) -> ThenPartitions {
+    Box::new(move |context, reply| finish(context, reply).map(Outcome::Reply))
+}
+
 impl Frontend {
+    /// Goes on with a request that the controller has answered.
+    pub(super) fn after_controller(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        (reply, then): (ControllerReply, ThenPartitions),
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        match then(&self.context(now, ticket.connection, None), reply) {
+            Ok(Outcome::Partitions(asks, finish)) => {
+                assert!(!asks.is_empty(), "nobody would finish the reply");
+                let slot = self.connections.slot(ticket);
+                *slot.expect("it has just been answered") =
+                    gathering(asks.len(), Finish::Reply(finish));
+                self.ask_partitions(ticket, asks, out);
+            }
+            Ok(Outcome::Reply(frame)) => {
+                (self.connections).fill(ticket, Ok(ReplyPieces::One(frame)), out);
+            }
+            Ok(_) => unreachable!("only partitions are asked after the controller"),
+            Err(error) => self.connections.fill(ticket, Err(error), out),
+        }
+        self.lower_barrier(now, ticket.connection, out);
+    }
+
     pub(super) fn start_partitions(
         &mut self,
         now: Now,
@@ -204,7 +237,7 @@ impl Frontend {
                 *self
                     .connections
                     .slot(ticket)
-                    .expect("it has just been answered") = Slot::Controller(finish);
+                    .expect("it has just been answered") = Slot::Controller(replying(finish));
                 return self.ask_controller(now, ticket, *request, out);
             }
             Ok(Next::Reply(frame)) => Ok(ReplyPieces::One(frame)),
@@ -232,7 +265,7 @@ impl Frontend {
             .connections
             .slot(ticket)
             .expect("it has just been answered");
-        *slot = Slot::Controller(Box::new(after));
+        *slot = Slot::Controller(replying(Box::new(after)));
         let request = ControllerRequest::CreateTopics(CreateTopics {
             topics: Vec::new(),
             validate_only: true,
@@ -252,13 +285,7 @@ impl Frontend {
     }
 
     fn gather(&mut self, id: ConnectionId, count: usize, finish: Finish) -> Ticket {
-        let slot = PartitionsSlot {
-            answers: vec![None; count],
-            missing: count,
-            finish,
-            overtakes: false,
-        };
-        self.connections.push(id, Slot::Partitions(Box::new(slot)))
+        self.connections.push(id, gathering(count, finish))
     }
 
     fn ask_partitions(
@@ -332,6 +359,15 @@ impl Frontend {
     }
 }
 
+fn gathering(count: usize, finish: Finish) -> Slot {
+    Slot::Partitions(Box::new(PartitionsSlot {
+        answers: vec![None; count],
+        missing: count,
+        finish,
+        overtakes: false,
+    }))
+}
+
 /// Taking what a slot holds leaves it busy; a slot of another kind stays as it is.
 #[expect(
     clippy::wildcard_enum_match_arm,
@@ -349,7 +385,7 @@ impl Slot {
         }
     }
 
-    pub(super) fn take_controller(&mut self) -> Option<AfterController> {
+    pub(super) fn take_controller(&mut self) -> Option<ThenPartitions> {
         match std::mem::replace(self, Self::Busy) {
             Self::Controller(finish) => Some(finish),
             other => self.put_back(other),

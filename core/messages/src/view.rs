@@ -376,6 +376,7 @@ pub fn topic_settings(
     layers: &Layers<'_>,
 ) -> TopicConfig {
     let mut config = TopicConfig::resolve(overrides, layers);
+    config.hold = config.hold.of_state(&topic.table);
     if topic.is_restoring() {
         (config.cleanup_delete, config.cleanup_compact) = (false, false);
     }

@@ -29,6 +29,7 @@ pub mod share_change;
 mod share_summary;
 pub mod spelling;
 pub mod streams;
+pub mod table;
 pub mod tier;
 pub mod time;
 pub mod usage;

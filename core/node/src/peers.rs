@@ -85,7 +85,7 @@ struct Link {
     /// Frames that wait for the connection to stand, in order.
     queued: VecDeque<Bytes>,
     queued_bytes: usize,
-    /// The requests without an answer, oldest first.
+    /// The requests without an answer, in the order in which one is due.
     waiting: VecDeque<Waiting>,
     /// When a large frame was last seen to move.
     transferring_at: Option<Mono>,
@@ -238,7 +238,10 @@ impl Peers {
     ) {
         let id = i32::try_from(number % (1 << 31)).expect("31 bits fit");
         let frame = envelope(&self.config, Kind::Request, (to, id), &request.encode());
-        self.request(now, (to, Lane::Controller), (number, id), frame, out);
+        // The time for which the controller may keep the request does not count either.
+        let mono = now.mono.plus_ms(request.longest_wait_ms());
+        let key = (to, Lane::Controller);
+        self.request(Now { mono, ..now }, key, (number, id), frame, out);
     }
 
     fn report(
@@ -332,7 +335,8 @@ impl Peers {
         };
         match self.link(key, out) {
             Some(link) => {
-                link.waiting.push_back(waiting);
+                let place = link.waiting.partition_point(|it| it.since <= waiting.since);
+                link.waiting.insert(place, waiting);
                 link.send(frame, out);
             }
             None => out.extend(answer(key, &waiting, None)),

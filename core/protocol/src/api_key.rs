@@ -153,6 +153,7 @@ api_keys! {
     Clients = 10_014 flexible NEVER,
     ShareDetails = 10_015 flexible NEVER,
     CancelRecords = 10_016 flexible NEVER,
+    Table = 10_017 flexible NEVER,
     ChangeRecords = 10_018 flexible NEVER,
 }
 

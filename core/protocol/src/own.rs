@@ -9,6 +9,7 @@ pub mod registry;
 pub mod remote;
 pub mod restore;
 pub mod shares;
+pub mod table;
 pub mod turn;
 
 use bytes::Bytes;

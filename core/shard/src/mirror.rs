@@ -29,6 +29,8 @@ use super::tiering::Tiering;
 pub(super) struct LedMirror {
     phase: Option<Phase>,
     is_fenced: bool,
+    /// The topic is about to be deleted, and its table gets the last records.
+    is_closed: bool,
     /// The topic is open, but the log may still lack what follows the cutover point.
     opening: Option<CutoverPoint>,
     /// The source's log start. The log follows it as far as the high watermark allows, with each append.
@@ -43,7 +45,7 @@ impl LedMirror {
     }
 
     pub(super) fn refuses_producers(&self) -> bool {
-        (self.is_copy() || self.is_fenced) && !mutant!(MirroredTakesProduce)
+        (self.is_copy() || self.is_fenced || self.is_closed) && !mutant!(MirroredTakesProduce)
     }
 
     /// Whether the source may have offsets beyond the log end.
@@ -168,7 +170,7 @@ impl Replicas {
     /// Tells a partition that this node leads what the metadata says of its mirror and its fence.
     pub(super) fn note_mirror(&mut self, now: Now, topic: &TopicImage, slot: LogSlot) {
         let led = self.led_mut(slot);
-        if topic.mirrored.is_none() && !topic.is_fenced {
+        if topic.mirrored.is_none() && !topic.is_fenced && !topic.table.is_closed {
             led.mirror = None;
             return;
         }
@@ -177,6 +179,7 @@ impl Replicas {
             (mirror.opening, mirror.start) = (topic.seam(led.partition.partition), Offset::ZERO);
         }
         (mirror.phase, mirror.is_fenced) = (topic.phase(), topic.is_fenced);
+        mirror.is_closed = topic.table.is_closed;
         self.finish_opening(now, slot);
     }
 

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use chronik_client::Retry;
 use chronik_model::IntoBTree;
-use chronik_model::config::{TopicTiering, is_state_key};
+use chronik_model::config::TopicTiering;
+use chronik_model::table::TableState;
 use chronik_model::tier::{Attach, AttachedTopic, CatalogTopic, Source};
 use clap::Args;
 use serde_json::{Value, json};
@@ -88,7 +89,7 @@ pub(super) fn is_tiered(topic: &CatalogTopic) -> bool {
 }
 
 fn is_taken(key: &str) -> bool {
-    !is_state_key(key) && !OF_THE_SOURCE.iter().any(|it| key.starts_with(it))
+    !TableState::KEYS.contains(&key) && !OF_THE_SOURCE.iter().any(|it| key.starts_with(it))
 }
 
 /// Asks for a topic with the partitions and settings of `like`.

@@ -46,6 +46,7 @@ impl Controller {
             pending: (*self.image).clone(),
             waiting: VecDeque::new(),
             elections: Vec::new(),
+            flushing: Vec::new(),
             failover: failover.map(|settings| {
                 Failover::new(self.now, settings, Factors::new(&self.config.settings))
             }),
@@ -71,6 +72,7 @@ impl Controller {
             }
         }
         self.follow_defaults(out);
+        self.open_all_topics(out);
         // The predecessor may have fenced a broker, and died before it had changed all partitions.
         self.supervise(out);
         for heartbeat in std::mem::take(&mut self.early_heartbeats).into_values() {
@@ -87,6 +89,7 @@ impl Controller {
             return;
         };
         let tickets = active.waiting.iter().map(|it| it.ticket);
+        let tickets = tickets.chain(active.flushing.iter().map(|it| it.ticket));
         for ticket in tickets.chain(active.elections.iter().map(|it| it.ticket)) {
             self.reply_not_controller(ticket, out);
         }

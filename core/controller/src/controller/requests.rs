@@ -14,7 +14,8 @@ use crate::moves::requests::{elect_leaders, reassign};
 use crate::record::{MetadataRecord, encode_batch};
 use crate::replica_room::ReplicaRoom;
 use crate::request::{ControllerReply, ControllerRequest};
-use crate::{brokers, configs, producer_ids, topics, topics_create};
+use crate::tables::Flush;
+use crate::{brokers, configs, producer_ids, tables, topics, topics_create};
 
 /// Requests that may wait at once, before and after they are proposed.
 const MAX_WAITING: usize = 10_000;
@@ -89,6 +90,17 @@ impl Controller {
         request: &ControllerRequest,
         out: &mut Vec<ControllerOutput>,
     ) {
+        self.decide_after(ticket, request, None, out);
+    }
+
+    /// The same. `flushes` are those that the request has waited for, if it has.
+    pub(super) fn decide_after(
+        &mut self,
+        ticket: u64,
+        request: &ControllerRequest,
+        flushes: Option<&[Flush]>,
+        out: &mut Vec<ControllerOutput>,
+    ) {
         let (applied, now) = (self.image.offset(), self.clocks());
         let refused = |reply| ControllerOutput::Reply {
             ticket,
@@ -101,7 +113,7 @@ impl Controller {
         let Some(active) = &mut self.active else {
             return self.reply_not_controller(ticket, out);
         };
-        if active.waiting.len() + active.elections.len() >= MAX_WAITING {
+        if active.waiting.len() + active.elections.len() + active.flushing.len() >= MAX_WAITING {
             return out.push(refused(ControllerReply::Overloaded));
         }
         let context = Context {
@@ -114,7 +126,15 @@ impl Controller {
             replica_limits: &self.replica_limits,
         };
         let next_offset = offset_of(self.consensus.last_index()).next();
-        let Outcome { records, reply } = handle(&context, &mut active.rng, request, next_offset);
+        let mut outcome = handle(&context, &mut active.rng, request, next_offset);
+        if let Some(flushes) = flushes {
+            tables::withhold(&active.pending, request, flushes, &mut outcome);
+        } else if let Some(asks) =
+            tables::flushes_before(&active.pending, request, &outcome.records)
+        {
+            return self.await_flushes(ticket, request, asks, out);
+        }
+        let Outcome { records, reply } = outcome;
         let alters_configs = matches!(request, ControllerRequest::AlterConfigs(_));
         if let Some(failover) = active.failover.as_mut().filter(|_| alters_configs) {
             failover.note_configs(&records);
@@ -127,6 +147,17 @@ impl Controller {
         if alters_configs {
             self.supervise(out);
         }
+        self.reply_when_committed(ticket, request, (reply, applied), out);
+    }
+
+    /// `applied` is the offset of the committed image on which the request has arrived.
+    fn reply_when_committed(
+        &mut self,
+        ticket: u64,
+        request: &ControllerRequest,
+        (reply, applied): (ControllerReply, Offset),
+        out: &mut Vec<ControllerOutput>,
+    ) {
         let Some(active) = &mut self.active else {
             return self.reply_not_controller(ticket, out);
         };
@@ -240,6 +271,7 @@ const fn is_of_a_node(request: &ControllerRequest) -> bool {
         ControllerRequest::RegisterBroker(_)
             | ControllerRequest::AllocateProducerIds(_)
             | ControllerRequest::Tier(_)
+            | ControllerRequest::FlushTables(_)
     )
 }
 
@@ -283,6 +315,10 @@ fn handle(
         }
         ControllerRequest::Tier(request) => {
             crate::tiers::decide(context, rng, request, next_offset)
+        }
+        ControllerRequest::Table(topic_id, change) => tables::change(context, *topic_id, change),
+        ControllerRequest::FlushTables(topics) => {
+            Outcome::unchanged(ControllerReply::Partitions(vec![Ok(()); topics.len()]))
         }
         ControllerRequest::Reassign(request) => reassign(context, request),
         ControllerRequest::Login(request) => crate::logins::requests::decide(context, request),

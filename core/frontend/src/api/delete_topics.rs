@@ -5,6 +5,7 @@
 //! - `delete.topic.enable=false` is TOPIC_DELETION_DISABLED, a code that v3 brought; before that it
 //!   is INVALID_REQUEST. v5 adds messages.
 //! - The topic of the schema registry is POLICY_VIOLATION, unless `chronik.registry.topic.delete.enable` is true.
+//! - So is a topic whose table does not get all its records. The answer waits for the table's writer.
 
 use chronik_controller::{
     ControllerReply, ControllerRequest, DeleteTopics, DeletedTopic, RequestError, TopicRef,
@@ -50,7 +51,7 @@ pub(super) fn handle(
     };
     Ok(Outcome::Controller(
         ControllerRequest::DeleteTopics(delete),
-        Box::new(move |_context, reply| {
+        Box::new(move |context, reply| {
             let deleted = results(reply, topics, |reply| {
                 if let ControllerReply::DeleteTopics(results) = reply {
                     Some(results)
@@ -58,9 +59,10 @@ pub(super) fn handle(
                     None
                 }
             })?;
-            let deleted = deleted
-                .into_iter()
-                .map(|(topic, result)| answer(reply_to.version, topic, result));
+            let deleted = deleted.into_iter().map(|(topic, result)| {
+                let result = result.map_err(|error| with_table_reason(context, &topic, error));
+                answer(reply_to.version, topic, result)
+            });
             let responses = refused.into_iter().chain(deleted).collect();
             reply_to.encode(&DeleteTopicsResponse::default().with_responses(responses))
         }),
@@ -99,6 +101,26 @@ fn forbidden(context: &Context<'_>, topic: &TopicRef) -> Option<DeletableTopicRe
     };
     let name = name.map(|name| TopicName(text(name)));
     Some(respond(name, id, &Err::<(), _>(error)))
+}
+
+/// Adds what the writer of the topic's table has answered, which the controller may not tell everybody.
+fn with_table_reason(
+    context: &Context<'_>,
+    topic: &TopicRef,
+    mut error: RequestError,
+) -> RequestError {
+    let image = &context.view.image;
+    let topic = match topic {
+        TopicRef::Name(name) => image.topic_by_name(name),
+        TopicRef::Id(id) => image.topic(*id),
+    };
+    let state = topic.map(|it| super::table::visible(context, it));
+    let state =
+        state.filter(|it| error.code == ErrorCode::PolicyViolation && it.answered == it.asked);
+    if let Some(refusal) = state.and_then(|it| it.refusal) {
+        error.message = format!("{}. The cause: {}", error.message, refusal.reason);
+    }
+    error
 }
 
 /// The topics to ask for, and the answers to those that are named both ways.

@@ -1,7 +1,7 @@
 //! DescribeConfigs (API 32), v1 to v4: configs of topics, brokers and groups with their sources (KIP-226).
 //!
 //! - Every known key is there with its effective value, or those that the request names; no list
-//!   of keys, and an empty one, mean all of them but those with the [state of a reader](is_state_key).
+//!   of keys, and an empty one, mean all of them but those with the state of the cluster or of a table.
 //! - A broker without a name stands for what is set for all brokers while they run.
 //! - Synonyms on request; v3 adds types, and documentation on request (KIP-569).
 //! - The loggers of this broker each have their level (KIP-412).
@@ -21,8 +21,9 @@ use chronik_controller::{ConfigResource, RequestError};
 use chronik_messages::LogLevel;
 use chronik_messages::error_code::refusal;
 use chronik_model::config::{
-    ConfigKey, ConfigSource, DescribedConfig, DescribedSynonym, Effect, describe_broker,
-    describe_cluster_default, describe_group, describe_subscription, describe_topic, is_state_key,
+    ConfigKey, ConfigSource, DescribedConfig, DescribedSynonym, Effect, UNSET_DEFAULTS,
+    describe_broker, describe_cluster_default, describe_group, describe_subscription,
+    describe_topic,
 };
 use chronik_model::rights::Operation::DescribeConfigs;
 use chronik_model::{ErrorCode, IntoBTree, TopicName};
@@ -94,7 +95,7 @@ impl Reply {
 }
 
 fn counts(context: &Context<'_>, resource: &ConfigResource) -> Answer {
-    let configs = configs_of(context, resource)
+    let configs = configs_of(context, resource, &|_| true)
         .unwrap_or_default()
         .into_iter();
     let words = configs.map(|it| (it.name.into_owned(), it.key.counts.words().to_owned()));
@@ -126,12 +127,8 @@ fn describe(
     let this_node = context.view.node_id;
     let keys = resource.configuration_keys.filter(|keys| !keys.is_empty());
     let keys: Option<BTreeSet<_>> = keys.map(|keys| keys.into_iter().into_btree());
-    let is_wanted = |name: &str| {
-        keys.as_ref().map_or_else(
-            || !is_state_key(name),
-            |keys| keys.contains(name.as_bytes()),
-        )
-    };
+    let is_named = |name: &str| keys.as_ref().is_some_and(|it| it.contains(name.as_bytes()));
+    let is_wanted = |name: &str| is_named(name) || (keys.is_none() && name != UNSET_DEFAULTS);
     let described = if let Err(refused) = check_rights(context, DescribeConfigs, (kind, name)) {
         Err(refused)
     } else if kind == BROKER_LOGGER {
@@ -140,7 +137,7 @@ fn describe(
         check_loggers_are_here(name, this_node).map(|()| wanted.map(show_level).collect())
     } else {
         parse(kind, name, this_node).and_then(|parsed| {
-            let configs = configs_of(context, &parsed)?.into_iter();
+            let configs = configs_of(context, &parsed, &is_named)?.into_iter();
             let wanted = configs.filter(|config| is_wanted(&config.name));
             Ok(wanted.map(|config| show(config, shown)).collect())
         })
@@ -157,6 +154,7 @@ fn describe(
 fn configs_of(
     context: &Context<'_>,
     resource: &ConfigResource,
+    is_named: &dyn Fn(&str) -> bool,
 ) -> Result<Vec<DescribedConfig>, RequestError> {
     let layers = context.view.layers();
     match resource {
@@ -167,7 +165,7 @@ fn configs_of(
                 let message = format!("topic {name} does not exist");
                 refusal(ErrorCode::UnknownTopicOrPartition, message)
             })?;
-            Ok(describe_topic(&topic.configs, &layers))
+            Ok(describe_topic(&topic.configs_for(is_named), &layers))
         }
         ConfigResource::Broker(None) => Ok(describe_cluster_default(layers.dynamic_default)),
         ConfigResource::Broker(Some(_)) => Ok(describe_broker(&layers)),

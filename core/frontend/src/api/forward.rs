@@ -23,6 +23,7 @@ use chronik_protocol::offsets::BY_ID_VERSION;
 use chronik_protocol::own::shares::{
     CancelRequest, ChangeRequest, DetailsResponse, Field, SharesRequest,
 };
+use chronik_protocol::own::table::{TableRequest, TableStep};
 use chronik_protocol::{ApiKey, Reader, TopicRef};
 use chronik_status::config::NODE_TAG;
 
@@ -199,6 +200,16 @@ pub(super) fn cancelling_leader(incoming: Incoming<'_>) -> Planned {
 pub(super) fn changing_leader(incoming: Incoming<'_>) -> Planned {
     let body = ChangeRequest::decode(incoming.request.body)?;
     let leader = leaders(incoming.context.view, TopicRef::Name(&body.topic))(body.partition);
+    incoming.for_one(leader.ok(), ANSWER_MS)
+}
+
+/// The leader of the partition in a Table. Any node takes the other steps.
+pub(super) fn table_leader(incoming: Incoming<'_>) -> Planned {
+    let body = TableRequest::decode(incoming.request.body)?;
+    let TableStep::FinalLog { partition, .. } = body.step else {
+        return Ok(None);
+    };
+    let leader = leaders(incoming.context.view, TopicRef::Name(&body.topic))(partition);
     incoming.for_one(leader.ok(), ANSWER_MS)
 }
 

@@ -1,13 +1,12 @@
 //! The offsets that a reader of a topic still needs, for which retention and compaction wait.
 //!
-//! They are a setting, so every replica has them with its metadata, and no failover loses them.
+//! They are metadata, so every replica has them, and no failover loses them.
 
-use super::TopicTable;
 use super::topic_config::Topic;
-use super::validate::list_items;
+use crate::table::TableState;
 use crate::{Offset, PartitionIndex};
 
-/// The effective values of `chronik.retention.hold.*`.
+/// The hold in a [`TableState`], with the bounds that the topic sets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicHold {
     /// By partition, the first offset that is needed. Empty without a hold.
@@ -21,19 +20,22 @@ pub struct TopicHold {
 }
 
 impl TopicHold {
-    /// The key of [`Self::offsets`].
-    pub const OFFSETS: &str = "chronik.retention.hold.offsets";
-    /// The key of [`Self::timestamp_ms`].
-    pub const TIMESTAMP: &str = "chronik.retention.hold.timestamp";
-
     pub(super) fn of(topic: &Topic<'_>) -> Self {
         Self {
-            offsets: list_items(&topic.text(Self::OFFSETS))
-                .map(|it| it.parse().unwrap_or(0))
-                .collect(),
-            timestamp_ms: topic.number(Self::TIMESTAMP),
+            offsets: Vec::new(),
+            timestamp_ms: 0,
             ms: topic.number("chronik.retention.hold.ms"),
             bytes: topic.number("chronik.retention.hold.bytes"),
+        }
+    }
+
+    /// The hold of this state, within the same bounds.
+    #[must_use]
+    pub fn of_state(&self, state: &TableState) -> Self {
+        Self {
+            offsets: state.offsets.clone(),
+            timestamp_ms: state.held_ms,
+            ..*self
         }
     }
 
@@ -52,20 +54,4 @@ impl TopicHold {
         let index = usize::try_from(partition.0).ok()?;
         (self.is_in_force(now_ms)).then(|| Offset(self.offsets.get(index).copied().unwrap_or(0)))
     }
-}
-
-/// Whether a topic key has the state of a reader, and not the choice of an operator.
-///
-/// Such a key is described only on request, has no history, and outlasts a request that replaces all settings. So no tool copies it
-/// to another topic, or removes it as drift.
-#[must_use]
-pub fn is_state_key(name: &str) -> bool {
-    [
-        TopicHold::OFFSETS,
-        TopicHold::TIMESTAMP,
-        TopicTable::ID,
-        TopicTable::FLUSH,
-        super::UNSET_DEFAULTS,
-    ]
-    .contains(&name)
 }

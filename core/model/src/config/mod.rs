@@ -44,7 +44,7 @@ pub use describe::{
     describe_new_topic, describe_topic,
 };
 pub use group_keys::{group_key, group_keys, validate_group};
-pub use hold::{TopicHold, is_state_key};
+pub use hold::TopicHold;
 pub use key::{ConfigKey, ConfigType, Counts, Effect, Synonym, Unit, UpdateMode, Validator};
 pub use layers::{ConfigSource, Layers};
 pub use live::{

@@ -30,14 +30,12 @@ pub enum TableFormat {
 }
 
 impl TopicTable {
-    /// The key with the UUID and the location of the table that the cluster writes.
-    pub const ID: &str = "chronik.table.id";
-    /// The key whose change asks for a commit.
-    pub const FLUSH: &str = "chronik.table.flush.timestamp";
+    /// The key of [`Self::is_enabled`].
+    pub const ENABLE: &str = "chronik.table.enable";
 
     pub(super) fn of(topic: &Topic<'_>) -> Self {
         Self {
-            is_enabled: topic.is_on("chronik.table.enable"),
+            is_enabled: topic.is_on(Self::ENABLE),
             format: TableFormat::of(&topic.text("chronik.table.format")),
             lag_ms: topic.number("chronik.table.lag.ms"),
             is_upsert: topic.text("chronik.table.mode") == "upsert",

@@ -70,10 +70,6 @@ pub struct TopicConfig {
     pub segment_ms: i64,
     /// Whether and how it is written to a table.
     pub table: TopicTable,
-    /// The value of [`TopicTable::FLUSH`].
-    pub table_flush_ms: i64,
-    /// The value of [`TopicTable::ID`]; empty before there is a table.
-    pub table_id: String,
     /// `leader.replication.throttled.replicas`: `partition:broker` pairs, or `*`.
     pub throttled_leaders: BTreeSet<String>,
     /// `follower.replication.throttled.replicas`, in the same form.
@@ -146,8 +142,6 @@ impl TopicConfig {
             segment_bytes: topic.number("segment.bytes"),
             segment_ms: topic.number("segment.ms"),
             table: TopicTable::of(&topic),
-            table_flush_ms: topic.number(TopicTable::FLUSH),
-            table_id: topic.text(TopicTable::ID).into_owned(),
             throttled_leaders: topic.items("leader.replication.throttled.replicas"),
             throttled_followers: topic.items("follower.replication.throttled.replicas"),
             tiering: TopicTiering::resolve(overrides, layers),
@@ -296,8 +290,6 @@ mod tests {
                 lag_ms: 60_000,
                 is_upsert: false,
             },
-            table_flush_ms: 0,
-            table_id: String::new(),
             segment_bytes: 1 << 30,
             segment_ms: week,
             throttled_leaders: BTreeSet::new(),

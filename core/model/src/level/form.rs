@@ -60,6 +60,7 @@ impl Form<'_> {
             Self::Record(24, 1) | Self::Field("unreached") => FOUR,
             Self::Key("chronik.clock.confirmed.ms" | "chronik.unset.defaults") => FOUR,
             Self::Field("transaction pause") | Self::Tag(83, 10_002) => FOUR,
+            Self::Record(37, 0) | Self::Question(62 | 63) | Self::Request(10_017, 0) => FOUR,
 
             // Level 3, which is released.
             Self::Field("clock") => THREE,

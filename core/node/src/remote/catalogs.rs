@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use chronik_controller::{TierRequest, TopicImage};
 use chronik_messages::ClusterView;
-use chronik_model::config::{Layers, TopicConfig, TopicTable, TopicTiering, is_state_key};
+use chronik_model::config::{Layers, TopicConfig, TopicTiering};
 use chronik_model::tier::{CatalogToken, CatalogTopic, Refusal, Source};
 use chronik_model::{Mono, Offset};
 use chronik_tier::ask::{Ask, Reply};
@@ -179,7 +179,7 @@ fn topic(view: &ClusterView, topic: &TopicImage) -> CatalogTopic {
     let replicas = states.clone().map(|it| it.original().len()).max();
     let heads = (topic.identities()).map(|it| image.heads(it).map(|heads| heads.committed));
     let mut configs = topic.configs.clone();
-    configs.retain(|key, _| is_recovered(key, image.is_tiered(topic)));
+    configs.extend(topic.table.recovered_settings(image.is_tiered(topic)));
     if image.is_tiered(topic) {
         add_retention_of_node(view, topic, &mut configs);
     }
@@ -197,12 +197,6 @@ fn topic(view: &ClusterView, topic: &TopicImage) -> CatalogTopic {
         configs: configs.into_iter().collect(),
         partitions: states.map(|it| it.leader_epoch).zip(heads).collect(),
     }
-}
-
-/// A topic that is not tiered begins at offset 0 again, so its hold would be wrong. Each commit of its table would also make a
-/// catalog due.
-fn is_recovered(key: &str, is_tiered: bool) -> bool {
-    is_tiered || key == TopicTable::ID || !is_state_key(key)
 }
 
 /// No catalog has a node's own settings. Without them a recovered cluster would delete by the defaults what this one keeps.
@@ -239,21 +233,4 @@ fn retention(config: &TopicConfig) -> [(&'static str, String); 3] {
             config.retention_ms.unwrap_or(-1).to_string(),
         ),
     ]
-}
-
-#[cfg(test)]
-mod tests {
-    use chronik_model::config::TopicHold;
-
-    use super::*;
-
-    #[test]
-    fn a_hold_is_recovered_only_with_its_records() {
-        for key in [TopicHold::OFFSETS, TopicHold::TIMESTAMP] {
-            assert!(is_recovered(key, true) && !is_recovered(key, false));
-        }
-        for key in [TopicTable::ID, "chronik.retention.hold.ms"] {
-            assert!(is_recovered(key, false));
-        }
-    }
 }

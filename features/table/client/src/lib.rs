@@ -7,6 +7,7 @@
 //! **Invariant**: a writer keeps nothing that it could not lose. After any failure it begins again from the table.
 
 mod converter;
+mod flush;
 mod key_schemas;
 mod locations;
 mod memory;
@@ -23,6 +24,7 @@ mod warehouse;
 mod writer;
 
 pub use self::converter::{Converter, Finished};
+pub use self::flush::Flush;
 pub use self::parquet::ParquetFile;
 pub use self::remembered::Remembered;
 pub use self::schemas::Schemas;

@@ -1,12 +1,13 @@
-//! What a cluster remembers of a table, in the settings of its topic: which table it is, and the offsets that the topic holds for it.
+//! What a cluster remembers of a table: which table it is, and the offsets that the topic holds for it.
 //!
 //! Both only guard the table. Its own offsets alone say where a writer goes on.
 
 use std::time::{Duration, Instant};
 
-use chronik_client::calls::{self, ConfigEdits, ConfigResource};
+use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{Client, ClientError, OrRefused, now_ms};
-use chronik_model::config::{Layers, TopicConfig, TopicHold, TopicTable};
+use chronik_model::config::{Layers, TopicConfig};
+use chronik_model::table::{TableChange, TableId, TableState};
 use chronik_model::{IntoBTree, TopicName};
 use chronik_table::iceberg::Metadata;
 use chronik_table::{Progress, TableError, TableResult, Tombstones};
@@ -14,22 +15,20 @@ use chronik_table::{Progress, TableError, TableResult, Tombstones};
 /// Each change of the hold is a change of the cluster's metadata. After a failure the writer has waited long already.
 const HOLD_INTERVAL: Duration = Duration::from_secs(1);
 const FAILED_HOLD_INTERVAL: Duration = Duration::from_secs(30);
-/// With more, the offsets might not fit a setting. Further partitions are held whole.
-const MAX_HELD_PARTITIONS: i32 = 1_500;
-const KEYS: [&str; 6] = [
-    TopicTable::ID,
-    TopicHold::OFFSETS,
-    TopicHold::TIMESTAMP,
+/// As many as a topic may have. The number comes from the table, which others may change.
+const MAX_HELD_PARTITIONS: i32 = 100_000;
+const KEYS: [&str; 3] = [
     "chronik.retention.hold.bytes",
     "chronik.retention.hold.ms",
     "delete.retention.ms",
 ];
 
-/// The settings of one topic, as they were read or written last.
+/// The settings of one topic and the state of its table, as they were read or written last.
 #[derive(Debug)]
 pub struct Remembered {
     topic: TopicName,
     config: TopicConfig,
+    state: TableState,
     /// Whether the writer has the cluster's table, and so moves the hold.
     holds: bool,
     hold_at: Instant,
@@ -52,51 +51,49 @@ impl Remembered {
             }
         }
         let values = values.into_iter().into_btree();
+        let state = match client.table_state(topic) {
+            Err(error) if !is_needed && error.code().is_some() => TableState::default(),
+            state => state.map_err(failed)?,
+        };
         Ok(Self {
             topic: topic.clone(),
             config: TopicConfig::resolve(
                 &values,
                 &Layers::of_static(&std::collections::BTreeMap::new()),
             ),
+            state,
             holds: false,
             hold_at: Instant::now(),
         })
     }
 
-    /// The UUID and the location in a value of [`TopicTable::ID`].
+    /// The table that the cluster writes.
     #[must_use]
-    pub fn parse(id: &str) -> Option<(&str, &str)> {
-        Some(id.split_once(' ').unwrap_or((id, "another place"))).filter(|_| !id.is_empty())
-    }
-
-    /// The UUID and the location of the table that the cluster writes.
-    #[must_use]
-    pub fn table(&self) -> Option<(&str, &str)> {
-        Self::parse(&self.config.table_id)
+    pub const fn table(&self) -> Option<&TableId> {
+        self.state.table.as_ref()
     }
 
     /// Whether that is this table.
     #[must_use]
     pub fn is(&self, table: &Metadata) -> bool {
-        self.table().is_some_and(|it| it.0 == table.uuid())
+        self.table().is_some_and(|it| it.uuid == table.uuid())
     }
 
     /// Lets the cluster's writer take the table that it finds, or begin one. With `releases` the topic also holds nothing any more.
     pub fn forget(&self, client: &mut Client, releases: bool) -> TableResult<()> {
-        let releases = releases && !self.config.hold.offsets.is_empty();
-        let keys = [
-            (TopicTable::ID, self.table().is_some()),
-            (TopicHold::OFFSETS, releases),
-            (TopicHold::TIMESTAMP, releases),
-        ];
-        let set = keys.into_iter().filter(|it| it.1);
-        self.alter(client, set.map(|it| (it.0.to_owned(), None)).collect())
+        if self.table().is_some() {
+            self.change(client, &TableChange::Remember(None))?;
+        }
+        if releases && !self.state.offsets.is_empty() {
+            self.change(client, &TableChange::Hold(Vec::new()))?;
+        }
+        Ok(())
     }
 
     /// A topic that has no hold yet keeps all for a table that may take long to open.
     pub(crate) fn begin_hold(&mut self, client: &mut Client) -> TableResult<()> {
-        match self.config.hold.offsets.is_empty() {
-            true => self.hold(client, vec![0]),
+        match self.state.offsets.is_empty() {
+            true => self.make(client, TableChange::Hold(vec![0])),
             false => Ok(()),
         }
     }
@@ -104,17 +101,18 @@ impl Remembered {
     /// A stopped table may lack any record, as after a rollback or a loss. So the topic keeps all for what is left of the
     /// hold's time, and nobody takes the hold for a sign that the table has them.
     pub(crate) fn hold_all(&self, client: &mut Client) -> TableResult<()> {
-        let has_moved = self.config.hold.offsets.iter().any(|it| *it != 0);
-        let edit = has_moved.then(|| (TopicHold::OFFSETS.to_owned(), Some("0".to_owned())));
-        self.alter(client, Vec::from_iter(edit))
+        match self.state.offsets.iter().any(|it| *it != 0) {
+            true => self.change(client, &TableChange::HoldAll),
+            false => Ok(()),
+        }
     }
 
     /// Refuses to begin a table, or to write `found`, if the cluster has written another.
     pub(crate) fn admit(&self, found: Option<&Metadata>) -> TableResult<()> {
         match (self.table(), found) {
-            (Some((_, location)), None) => Err(TableError::Lost(location.to_owned())),
-            (Some((_, location)), Some(it)) if !self.is(it) => {
-                Err(TableError::OtherTable(location.to_owned()))
+            (Some(own), None) => Err(TableError::Lost(own.location.clone())),
+            (Some(own), Some(it)) if !self.is(it) => {
+                Err(TableError::OtherTable(own.location.clone()))
             }
             (Some(_) | None, _) => Ok(()),
         }
@@ -122,21 +120,24 @@ impl Remembered {
 
     /// Makes this the cluster's table. It comes before the first row.
     pub(crate) fn remember(&mut self, client: &mut Client, table: &Metadata) -> TableResult<()> {
-        let id = format!("{} {}", table.uuid(), table.location());
-        if id != self.config.table_id {
-            self.alter(client, vec![(TopicTable::ID.to_owned(), Some(id.clone()))])?;
-            self.config.table_id = id;
+        let id = Some(TableId {
+            uuid: table.uuid().to_owned(),
+            location: table.location().to_owned(),
+        });
+        match id == self.state.table {
+            true => Ok(()),
+            false => self.make(client, TableChange::Remember(id)),
         }
-        Ok(())
     }
 
     /// Returns what a writer of this table can rely on.
     pub(crate) fn begin(&mut self, table: &Metadata) -> Tombstones {
         self.holds = self.is(table);
-        let is_held = self.holds && self.config.hold.is_in_force(now_ms());
+        let hold = self.config.hold.of_state(&self.state);
+        let is_held = self.holds && hold.is_in_force(now_ms());
         Tombstones {
             retention_ms: self.config.delete_retention_ms,
-            hold_ms: if is_held { self.config.hold.ms } else { 0 },
+            hold_ms: if is_held { hold.ms } else { 0 },
         }
     }
 
@@ -146,41 +147,35 @@ impl Remembered {
         if !self.holds || Instant::now() < self.hold_at {
             return;
         }
-        let last = committed.partitions.keys().max().copied().unwrap_or(0);
-        let partitions = 0..=last.clamp(0, MAX_HELD_PARTITIONS - 1);
-        let offsets = Vec::from_iter(partitions.map(|it| committed.position(it).offset));
-        let hold = &self.config.hold;
+        let hold_ms = self.config.hold.ms;
         let is_old =
-            hold.ms > 0 && now_ms().abs_diff(hold.timestamp_ms) > hold.ms.unsigned_abs() / 16;
-        if offsets != hold.offsets || (is_complete && is_old) {
-            let held = self.hold(client, offsets);
+            hold_ms > 0 && now_ms().abs_diff(self.state.held_ms) > hold_ms.unsigned_abs() / 16;
+        if offsets_of(committed) != self.state.offsets || (is_complete && is_old) {
+            let held = self.hold(client, committed);
             self.hold_at = Instant::now() + held.map_or(FAILED_HOLD_INTERVAL, |()| HOLD_INTERVAL);
         }
     }
 
-    fn hold(&mut self, client: &mut Client, offsets: Vec<i64>) -> TableResult<()> {
-        let (texts, timestamp_ms) = (Vec::from_iter(offsets.iter().map(i64::to_string)), now_ms());
-        let edits = vec![
-            (TopicHold::OFFSETS.to_owned(), Some(texts.join(","))),
-            (
-                TopicHold::TIMESTAMP.to_owned(),
-                Some(timestamp_ms.to_string()),
-            ),
-        ];
-        self.alter(client, edits)?;
-        (self.config.hold.offsets, self.config.hold.timestamp_ms) = (offsets, timestamp_ms);
+    /// Moves the hold to what the table has committed.
+    pub(crate) fn hold(&mut self, client: &mut Client, committed: &Progress) -> TableResult<()> {
+        self.make(client, TableChange::Hold(offsets_of(committed)))
+    }
+
+    fn make(&mut self, client: &mut Client, change: TableChange) -> TableResult<()> {
+        self.change(client, &change)?;
+        self.state.apply(change, now_ms());
         Ok(())
     }
 
-    fn alter(&self, client: &mut Client, edits: ConfigEdits) -> TableResult<()> {
-        if edits.is_empty() {
-            return Ok(());
-        }
-        let call =
-            calls::alter_configs(&[(ConfigResource::Topic(self.topic.clone()), edits)], false);
-        let mut answers = client.ask_any(&call).map_err(failed)?.into_values();
-        (answers.try_for_each(|it| it.or_refused("change the topic's settings"))).map_err(failed)
+    fn change(&self, client: &mut Client, change: &TableChange) -> TableResult<()> {
+        (client.change_table(&self.topic, change).map(drop)).map_err(failed)
     }
+}
+
+fn offsets_of(progress: &Progress) -> Vec<i64> {
+    let last = progress.partitions.keys().max().copied().unwrap_or(0);
+    let partitions = 0..=last.clamp(0, MAX_HELD_PARTITIONS - 1);
+    partitions.map(|it| progress.position(it).offset).collect()
 }
 
 fn failed(error: ClientError) -> TableError {

@@ -8,8 +8,8 @@ use chronik_model::batch::RecordView;
 use chronik_status::TableStatus;
 use chronik_table::iceberg::DataFile;
 use chronik_table::{
-    Change, Cleanup, Found, Partitioner, Progress, Shredded, Storage, TARGET_FILE_BYTES, Table,
-    TableError, TableResult,
+    Change, Cleanup, Found, Offsets, Partitioner, Progress, Shredded, Storage, TARGET_FILE_BYTES,
+    Table, TableError, TableResult,
 };
 
 use crate::key_schemas::KeySchemas;
@@ -17,7 +17,7 @@ use crate::memory::Share;
 use crate::source::Consumer;
 use crate::stored::Stored;
 use crate::upserts::Upserts;
-use crate::{Converter, Remembered, Schemas, Source, Warehouse, Writer, status_of};
+use crate::{Converter, Flush, Remembered, Schemas, Source, Warehouse, Writer, status_of};
 
 /// A commit is due early at so many files, or at so many deleted rows. Both wait in memory.
 const MAX_FILES: usize = 1_000;
@@ -46,6 +46,8 @@ pub(crate) struct Session<'a> {
     committed_at: Instant,
     /// Whether a commit has left nothing to read.
     has_caught_up: bool,
+    /// The log ends that a flush waits for.
+    flush: Option<Offsets>,
     /// When an idle writer looks at the table again.
     look_at: Instant,
     needs_upkeep: bool,
@@ -143,6 +145,7 @@ impl<'a> Session<'a> {
             lag: Duration::from_millis(settings.lag_ms),
             committed_at: Instant::now(),
             has_caught_up: false,
+            flush: None,
             look_at: Instant::now(),
             needs_upkeep: false,
             cleanup: Cleanup::default(),
@@ -190,7 +193,8 @@ impl<'a> Session<'a> {
         (self.remembered).follow(self.source.client(), committed, is_settled && is_complete);
         self.target.share.hold_rows(!is_settled);
         if is_settled && self.needs_upkeep {
-            self.needs_upkeep = self.upkeep()?;
+            // A flush does not wait for a merge.
+            self.needs_upkeep = self.flush.is_some() || self.upkeep()?;
             *status = TableStatus {
                 trouble: status.trouble.take(),
                 unstable_offsets: status.unstable_offsets,
@@ -230,9 +234,42 @@ impl<'a> Session<'a> {
         self.pending.is_some()
     }
 
-    /// Commits as soon as nothing is left to read.
-    pub(crate) const fn flush(&mut self) {
-        self.has_caught_up = false;
+    pub(crate) const fn client(&mut self) -> &mut Client {
+        self.source.client()
+    }
+
+    /// A step, which also answers `flush` and ends it if the table has its records then.
+    pub(crate) fn step_for(
+        &mut self,
+        flush: &mut Option<Flush>,
+        status: &mut TableStatus,
+    ) -> TableResult<Step> {
+        if let Some(flush) = flush {
+            flush.find_logs(self.source.client());
+        }
+        self.flush = flush.as_ref().and_then(Flush::ends);
+        let mut step = self.step(status)?;
+        let Some(asked) = flush else {
+            return Ok(step);
+        };
+        step.pause = step.pause.min(Flush::PAUSE);
+        if self.is_flushed_by(self.target.table.progress()) {
+            // Another engine may have rolled the table back since the last commit.
+            let looked = self.target.table.check_unchanged();
+            self.is_intact = looked.is_err();
+            looked?;
+            let (client, committed) = (self.source.client(), self.target.table.progress());
+            if self.remembered.hold(client, committed).is_ok() && asked.answer(client, None) {
+                *flush = None;
+            }
+        }
+        Ok(step)
+    }
+
+    /// Whether a flush waits, and for no more than this.
+    fn is_flushed_by(&self, progress: &Progress) -> bool {
+        let has = |(index, end): (&i32, &i64)| progress.position(*index).offset >= *end;
+        self.flush.as_ref().is_some_and(|it| it.iter().all(has))
     }
 
     fn commit(&mut self, change: Change<'static>, is_merge: bool) -> TableResult<()> {
@@ -294,6 +331,7 @@ impl<'a> Session<'a> {
             (false, false) => Duration::ZERO,
         };
         self.committed_at.elapsed() >= interval
+            || self.is_flushed_by(&self.progress)
             || self.progress.is_stale
             || self.target.is_full()
             || self.target.bytes() >= TARGET_FILE_BYTES

@@ -12,7 +12,7 @@ use chronik_status::{MOST_TABLE_CHANGES, MOST_TABLE_OFFSETS, TableStatus, TableT
 use chronik_table::{Catalog, Progress, Table, TableError, TableResult};
 
 use crate::session::Session;
-use crate::{Remembered, Source, Warehouse};
+use crate::{Flush, Remembered, Source, Warehouse};
 
 /// The pause after a failure doubles between these.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
@@ -42,9 +42,9 @@ pub trait Host {
     /// Hears how the table is, and waits for up to `pause`. Returns whether the writer is to go on.
     fn rest(&mut self, status: &TableStatus, pause: Duration) -> bool;
 
-    /// Whether somebody has asked for a commit since the last call.
-    fn wants_commit(&mut self) -> bool {
-        false
+    /// The newest flush that somebody has asked for since the last call.
+    fn flush(&mut self) -> Option<Flush> {
+        None
     }
 }
 
@@ -55,9 +55,24 @@ struct Standing {
     failures: u32,
     /// How long the last session took to read its keys.
     opening: Duration,
+    /// The flush that waits for an answer.
+    flush: Option<Flush>,
 }
 
 impl Standing {
+    /// A newer flush stands for the one before.
+    fn hear(&mut self, host: &mut dyn Host) {
+        if let Some(new) = host.flush() {
+            self.flush = Some(new.after(self.flush.as_ref()));
+        }
+    }
+
+    /// Answers the flush if waiting longer is of no use.
+    fn refuse_flush(&mut self, client: &mut Client) {
+        let (status, failures) = (&self.status, self.failures);
+        self.flush.take_if(|it| it.refuse(client, status, failures));
+    }
+
     /// A log may have lost only records that were not committed yet, and another engine may just have deleted a file.
     /// So the operator is called when a new session fails too.
     const fn is_stopped_by(&self, error: &TableError) -> bool {
@@ -112,8 +127,10 @@ impl Writer<'_> {
             status: Self::first_status(&self.topic, None),
             failures: 0,
             opening: Duration::ZERO,
+            flush: None,
         };
         loop {
+            standing.hear(host);
             let Err(error) = self.session(client, host, &mut standing) else {
                 return;
             };
@@ -123,7 +140,7 @@ impl Writer<'_> {
                     Remembered::read(client, &self.topic, true).and_then(|it| it.hold_all(client)),
                 );
             }
-            if !self.rest_after(&error, LAST_PAUSE, host, &mut standing) {
+            if !self.rest_after(client, &error, LAST_PAUSE, host, &mut standing) {
                 return;
             }
         }
@@ -132,6 +149,7 @@ impl Writer<'_> {
     /// Tells `host` of a failure, and waits. Returns whether the writer is to go on.
     fn rest_after(
         &self,
+        client: &mut Client,
         error: &TableError,
         longest: Duration,
         host: &mut dyn Host,
@@ -148,7 +166,9 @@ impl Writer<'_> {
             ..trouble(error, &self.topic)
         });
         standing.failures = standing.failures.saturating_add(1);
-        host.rest(&standing.status, pause)
+        standing.refuse_flush(client);
+        let longest = (standing.flush.as_ref()).map_or(pause, |_| Flush::LONGEST_PAUSE);
+        host.rest(&standing.status, pause.min(longest))
     }
 
     fn create(&self, catalog: &dyn Catalog, source: &mut Source<'_>) -> TableResult<()> {
@@ -194,12 +214,18 @@ impl Writer<'_> {
         if !matches!(session, Err(TableError::Storage(_))) {
             standing.opening = began.elapsed();
         }
-        let mut session = session?;
+        self.write(session?, host, standing)
+    }
+
+    fn write(
+        &self,
+        mut session: Session<'_>,
+        host: &mut dyn Host,
+        standing: &mut Standing,
+    ) -> TableResult<()> {
         loop {
-            if host.wants_commit() {
-                session.flush();
-            }
-            let step = match session.step(&mut standing.status) {
+            standing.hear(host);
+            let step = match session.step_for(&mut standing.flush, &mut standing.status) {
                 Err(error) if session.outlasts(&error) => {
                     let opening = std::mem::take(&mut standing.opening);
                     let longest = if session.has_pending_commit() {
@@ -207,7 +233,8 @@ impl Writer<'_> {
                     } else {
                         LAST_PAUSE
                     };
-                    let goes_on = self.rest_after(&error, longest, host, standing);
+                    let goes_on =
+                        self.rest_after(session.client(), &error, longest, host, standing);
                     standing.opening = opening;
                     match goes_on {
                         true => continue,
@@ -226,7 +253,11 @@ impl Writer<'_> {
             if *failures == 0 {
                 status.trouble = step.trouble.map(|it| trouble(&it, &self.topic));
             }
-            if !host.rest(status, step.pause) {
+            // Until a new session has settled, the status has the trouble of the last one.
+            if standing.failures == 0 || standing.status.state() != "stopped" {
+                standing.refuse_flush(session.client());
+            }
+            if !host.rest(&standing.status, step.pause) {
                 return Ok(());
             }
         }

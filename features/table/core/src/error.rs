@@ -132,7 +132,7 @@ impl TableError {
             Self::OtherTable(_) => format!("Check chronik.table.url, and that all nodes share it. Or go on with the table that is there, with `chronik table adopt {topic}`."),
             Self::Moved(_) => format!("Go on with it here, with `chronik table adopt {topic}`, or {rebuild}."),
             Self::RolledBack => format!("Read the records since that snapshot again with {resume} snapshot`, or leave them out with `--from table`."),
-            Self::BadBatch { partition, next_offset, .. } => format!("Delete the records up to there with `chronik topic delete-records {topic}:{partition} --before {next_offset}`. That needs delete in cleanup.policy."),
+            Self::BadBatch { partition, next_offset, .. } => format!("Set chronik.table.enable=false, delete the records up to there with `chronik topic delete-records {topic}:{partition} --before {next_offset}`, and enable it again. That needs delete in cleanup.policy."),
         }
     }
 }

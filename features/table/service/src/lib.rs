@@ -1,6 +1,6 @@
 //! Tables as a service: a writer for each topic whose partition 0 this node leads, and the catalog port.
 //!
-//! **Invariant**: no request of a Kafka client waits for it, and without `chronik.table.url` it has no thread.
+//! **Invariant**: only requests that delete records or switch a table off wait for it, and without `chronik.table.url` it keeps no thread.
 
 mod catalog;
 mod sharing;

@@ -5,12 +5,13 @@ use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use chronik_model::table::TableId;
 use chronik_model::{PartitionIndex, TopicName};
 use chronik_node::ClusterView;
 use chronik_runtime::sync::lock;
 use chronik_runtime::{log, spawn};
 use chronik_status::{TableStatus, TableTrouble};
-use chronik_table_client::{Remembered, Warehouse};
+use chronik_table_client::Warehouse;
 
 /// The pause between two looks doubles between these.
 const FIRST_PAUSE: Duration = Duration::from_secs(1);
@@ -22,8 +23,8 @@ pub(crate) struct Sharing(Mutex<Option<Look>>);
 /// A thread looks for a table until it has found it.
 #[derive(Debug)]
 struct Look {
-    /// The topic, and its value of `chronik.table.id`.
-    table: (TopicName, String),
+    /// The topic, and the table that the cluster writes.
+    table: (TopicName, TableId),
     trouble: Arc<Mutex<Option<TableTrouble>>>,
     /// The thread ends when this is dropped.
     _alive: Sender<Infallible>,
@@ -33,10 +34,10 @@ impl Sharing {
     /// Chooses the first table that another node writes.
     pub(crate) fn follow_view(&self, view: &ClusterView, warehouse: &Arc<Warehouse>) {
         let table = view.topics.iter().find_map(|(id, config)| {
-            let is_written = config.table.is_enabled && !config.table_id.is_empty();
-            let topic = is_written.then(|| view.image.topic(*id))??;
+            let topic = config.table.is_enabled.then(|| view.image.topic(*id))??;
+            let table = topic.table.table.as_ref()?;
             let leader = topic.partition(PartitionIndex(0))?.leader?;
-            (leader != view.node_id).then(|| (topic.name.clone(), config.table_id.clone()))
+            (leader != view.node_id).then(|| (topic.name.clone(), table.clone()))
         });
         let mut look = lock(&self.0);
         if look.as_ref().map(|it| &it.table) != table.as_ref() {
@@ -59,11 +60,11 @@ impl Sharing {
 }
 
 impl Look {
-    fn start(table: (TopicName, String), node: i32, warehouse: Arc<Warehouse>) -> Self {
+    fn start(table: (TopicName, TableId), node: i32, warehouse: Arc<Warehouse>) -> Self {
         let (trouble, (sender, alive)) = (Arc::new(Mutex::new(None)), channel());
         let (told, (topic, id)) = (Arc::clone(&trouble), table.clone());
         let look = move || {
-            let (uuid, location) = Remembered::parse(&id).unwrap_or_default();
+            let TableId { uuid, location } = id;
             // The first pause also lets a table that is being dropped be forgotten.
             let mut pause = FIRST_PAUSE;
             while alive.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {

@@ -1,24 +1,22 @@
 //! One thread for each table that this node writes. Leadership only divides the work: two writers at once do no harm.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::Relaxed;
-use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chronik_client::{Login, now_ms};
 use chronik_http::Node;
 use chronik_model::config::{SchemaDecode, TopicConfig, TopicTable};
-use chronik_model::{Form, IntoBTree, PartitionIndex, Principal, TopicId, TopicName};
+use chronik_model::table::FlushRefusal;
+use chronik_model::{IntoBTree, Level, PartitionIndex, Principal, TopicId, TopicName};
 use chronik_node::{Client, ClusterView};
 use chronik_registry_client::{Audience, Registry};
 use chronik_runtime::sync::lock;
 use chronik_runtime::{log, spawn};
 use chronik_status::TableStatus;
 use chronik_table::TableError;
-use chronik_table_client::{Host, Warehouse, Writer};
+use chronik_table_client::{Flush, Host, Warehouse, Writer};
 
 use crate::sharing::Sharing;
 
@@ -41,26 +39,26 @@ struct Job {
     decode: SchemaDecode,
     /// A mirror or a restore has brought the setting along, so the table may be that of the original.
     is_copy: bool,
-    /// Whether the level of the cluster allows it to remember the table.
-    remembers: bool,
+    /// A connection knows the requests of the level at which it was made.
+    level: Level,
 }
 
 #[derive(Debug)]
 struct Running {
     job: Job,
     status: Arc<Mutex<TableStatus>>,
-    /// The last value of [`TopicTable::FLUSH`].
-    flush_ms: i64,
-    wants_commit: Arc<AtomicBool>,
-    /// The thread ends when this is dropped.
-    _alive: Sender<Infallible>,
+    /// The number of the last flush that it was told of.
+    asked: i64,
+    flush: Arc<Mutex<Option<Flush>>>,
+    /// Ends a pause of the thread. The thread ends when this is dropped.
+    wake: SyncSender<()>,
 }
 
 /// A writer's side of [`Running`].
 struct Thread {
     status: Arc<Mutex<TableStatus>>,
-    wants_commit: Arc<AtomicBool>,
-    alive: Receiver<Infallible>,
+    flush: Arc<Mutex<Option<Flush>>>,
+    woken: Receiver<()>,
 }
 
 /// The users whose records and settings tell a writer which schemas to read. The table shows those to them.
@@ -87,9 +85,6 @@ impl Writers {
 
     /// Starts and ends writers, and waits for none.
     pub(crate) fn follow_view(&self) {
-        let Some(warehouse) = &self.warehouse else {
-            return;
-        };
         let mut running = lock(&self.running);
         let Some(view) = self.node.view() else {
             return running.clear();
@@ -97,15 +92,42 @@ impl Writers {
         let jobs = jobs(&view);
         running.retain(|id, it| jobs.get(id) == Some(&it.job));
         for (id, job) in jobs {
-            let writer = running
-                .entry(id)
-                .or_insert_with(|| self.start(warehouse, job));
-            let flush_ms = view.topic_config(id).table_flush_ms;
-            if std::mem::replace(&mut writer.flush_ms, flush_ms) != flush_ms {
-                writer.wants_commit.store(true, Relaxed);
-            }
+            let writer = running.entry(id).or_insert_with(|| self.start(job));
+            self.pass_flush(&view, id, writer);
         }
-        self.sharing.follow_view(&view, warehouse);
+        if let Some(warehouse) = &self.warehouse {
+            self.sharing.follow_view(&view, warehouse);
+        }
+    }
+
+    /// Tells a writer of a new flush. If there is none, it answers in its place.
+    fn pass_flush(&self, view: &ClusterView, id: TopicId, writer: &mut Running) {
+        let Some(topic) = view.image.topic(id) else {
+            return;
+        };
+        let state = &topic.table;
+        let is_new = std::mem::replace(&mut writer.asked, state.asked) != state.asked;
+        if !is_new || state.asked == state.answered || writer.job.is_copy {
+            return;
+        }
+        let flush = Flush::new(topic.name.clone(), id, topic.partitions.len(), state);
+        if self.warehouse.is_some() {
+            *lock(&writer.flush) = Some(flush);
+            // A full channel wakes it too.
+            return writer.wake.try_send(()).unwrap_or_default();
+        }
+        // A table that no node has begun lacks nothing.
+        let refusal = state.table.is_some().then(|| FlushRefusal {
+            is_stopped: true,
+            reason: unset(view).to_string(),
+        });
+        let login = self.login();
+        let answer = move || {
+            flush.answer(&mut crate::client_within(login), refusal);
+        };
+        if let Err(why) = spawn("table", answer) {
+            log!(WARN, "cannot answer for the table of {}: {why}", topic.name);
+        }
     }
 
     /// See [`TableStatus::is_unshared`].
@@ -118,8 +140,7 @@ impl Writers {
             return Vec::new();
         };
         if self.warehouse.is_none() {
-            let unset =
-                TableError::Settings(format!("node {} has no {}", view.node_id.0, Warehouse::URL));
+            let unset = unset(&view);
             let status = |job: Job| {
                 Writer::first_status(
                     &job.topic,
@@ -140,15 +161,25 @@ impl Writers {
         lock(&self.running).iter().map(status).collect()
     }
 
-    fn start(&self, warehouse: &Arc<Warehouse>, job: Job) -> Running {
-        let status = Arc::new(Mutex::new(Writer::first_status(&job.topic, None)));
-        let (sender, alive) = channel();
-        let (wants_commit, is_of_cluster) = (Arc::default(), job.remembers);
-        let mut thread = Thread {
-            status: Arc::clone(&status),
-            wants_commit: Arc::clone(&wants_commit),
-            alive,
+    fn start(&self, job: Job) -> Running {
+        let (wake, woken) = sync_channel(1);
+        let running = Running {
+            status: Arc::new(Mutex::new(Writer::first_status(&job.topic, None))),
+            job,
+            asked: 0,
+            flush: Arc::default(),
+            wake,
         };
+        let (Some(warehouse), job) = (&self.warehouse, &running.job) else {
+            return running;
+        };
+        let mut thread = Thread {
+            status: Arc::clone(&running.status),
+            flush: Arc::clone(&running.flush),
+            woken,
+        };
+        // Below level 3 the cluster can not remember a table.
+        let is_of_cluster = job.level >= Level::THREE;
         let (warehouse, login) = (Arc::clone(warehouse), self.login());
         let (topic, settings) = (job.topic.clone(), job.settings.clone());
         let registry = Registry::on_behalf_of(Arc::new(Producers {
@@ -171,15 +202,9 @@ impl Writers {
             false => spawn("table", write).map_err(TableError::Settings),
         };
         if let Err(error) = started {
-            *lock(&status) = Writer::first_status(&job.topic, Some(&error));
+            *lock(&running.status) = Writer::first_status(&job.topic, Some(&error));
         }
-        Running {
-            job,
-            status,
-            flush_ms: 0,
-            wants_commit,
-            _alive: sender,
-        }
+        running
     }
 
     fn login(&self) -> Login {
@@ -230,12 +255,16 @@ impl Host for Thread {
         {
             log!(WARN, "{message}. {advice}");
         }
-        self.alive.recv_timeout(pause) == Err(RecvTimeoutError::Timeout)
+        self.woken.recv_timeout(pause) != Err(RecvTimeoutError::Disconnected)
     }
 
-    fn wants_commit(&mut self) -> bool {
-        self.wants_commit.swap(false, Relaxed)
+    fn flush(&mut self) -> Option<Flush> {
+        lock(&self.flush).take()
     }
+}
+
+fn unset(view: &ClusterView) -> TableError {
+    TableError::Settings(format!("node {} has no {}", view.node_id.0, Warehouse::URL))
 }
 
 fn jobs(view: &ClusterView) -> BTreeMap<TopicId, Job> {
@@ -252,7 +281,7 @@ fn jobs(view: &ClusterView) -> BTreeMap<TopicId, Job> {
                 settings: config.table.clone(),
                 decode: config.schema_decode,
                 is_copy,
-                remembers: Form::Key(TopicTable::ID).level() <= view.image.level(),
+                level: view.image.level(),
             },
         ))
     };

@@ -138,6 +138,11 @@ impl Cluster {
                 let reply = self.canned.clone().unwrap_or_else(|| self.ask(request));
                 after(&context(&self.view, &self.identity), reply)
             }
+            Outcome::ControllerThen(request, then) => {
+                let reply = self.canned.clone().unwrap_or_else(|| self.ask(request));
+                let outcome = then(&context(&self.view, &self.identity), reply)?;
+                self.finish(outcome)
+            }
             Outcome::Partitions(ops, after) | Outcome::PartitionsThenMetadata(ops, after) => {
                 assert!(!ops.is_empty(), "nobody would finish the reply");
                 let answers = ops
