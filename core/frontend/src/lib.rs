@@ -356,8 +356,9 @@ impl Frontend {
                 });
             }
             ShardReply::ShareSession { ticket, reply } => {
+                let is_stopping = self.farewell.is_some();
                 self.lend(now, out, |cx, shares, forwarding| {
-                    shares.session_reply(cx, forwarding, ticket, *reply)
+                    shares.session_reply(cx, forwarding, ticket, *reply, is_stopping)
                 });
             }
             ShardReply::FetchReady(ticket) => self.fetch_ready(now, ticket, out),

@@ -40,8 +40,9 @@ pub enum SessionRequest {
 pub enum SessionReply {
     /// The session after a step.
     Stepped(Result<Stepped, ErrorCode>),
-    /// A session has ended with its connection. The frontend releases what the member holds.
-    Ended(ShareMember),
+    /// A session has ended with its connection. The frontend releases what the member holds. The flag says that the connection
+    /// was a tunnel.
+    Ended(ShareMember, bool),
     /// A session has ended. Its fetches on the connection of the ticket must not acquire any more.
     Stop(ShareMember),
 }

@@ -24,7 +24,8 @@ pub struct ShareMember {
 /// What a frontend wants of the share-partitions of one shard.
 #[derive(Debug)]
 pub enum ShareRequest {
-    /// Lend records. One [`ShareReply::Acquired`] answers. It may wait for the disk, or briefly for the state to be loaded.
+    /// Lend records. One [`ShareReply::Acquired`] answers. It may wait for the disk, briefly for the state to be loaded, or
+    /// until the locks are stored.
     Acquire(Acquire),
     /// The fetch of an [`Acquire`] with `watch` is answered, or its connection is closed. Each shard that was asked to watch
     /// has to hear this: if it has woken the fetch, it wakes another one.
@@ -40,6 +41,9 @@ pub enum ShareRequest {
     },
     /// A session has ended, and all that its member holds is released. Every shard has to hear this. There is no answer.
     Release(ShareMember),
+    /// The same if a node may have ended the connection. The member may still be at work, so a group with order by key keeps
+    /// its locks.
+    Disconnect(ShareMember),
 }
 
 /// A member asks one shard for records. What it gets is locked, so all of it has to be sent.
@@ -59,6 +63,8 @@ pub struct Acquire {
     pub max_bytes: usize,
     /// The reply has no records yet, so one batch may be larger than `max_bytes`.
     pub at_least_one: bool,
+    /// No other node lends to the member now, so a last attempt would reach it alone.
+    pub is_alone: bool,
     /// If there are no records, the fetch waits in line for one [`ShareReply::Ready`]. It keeps its place when it asks again.
     pub watch: bool,
 }
@@ -89,6 +95,8 @@ pub struct AcquiredPart {
     pub acquired: Vec<Acquired>,
     /// Their number.
     pub count: u32,
+    /// It is a last attempt, and the reply gets no other record. Without records: one waits for a fetch that is alone.
+    pub is_last_attempt: bool,
 }
 
 /// What an operator does to records of one partition.

@@ -42,9 +42,9 @@ impl ShareSessions {
                 tell(ticket, SessionReply::Stepped(stepped));
             }
             SessionRequest::HangUp(ticket) => {
-                for ((who, _), fetcher) in self.0.hang_up(connection(ticket)) {
+                for ((who, is_forwarded), fetcher) in self.0.hang_up(connection(ticket)) {
                     tell(fetcher, SessionReply::Stop(who.clone()));
-                    tell(ticket, SessionReply::Ended(who));
+                    tell(ticket, SessionReply::Ended(who, is_forwarded));
                 }
             }
         }

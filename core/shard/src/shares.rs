@@ -15,6 +15,7 @@ mod questions;
 mod scans;
 #[cfg(test)]
 mod tests;
+mod unsent;
 mod writes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -40,6 +41,7 @@ use self::line::{Line, Waiter};
 pub(crate) use self::questions::OWN_FRONTEND;
 use self::questions::Question;
 use self::scans::Scans;
+use self::unsent::{Replies, Unsent};
 use self::writes::{Answers, ParkedAck};
 use crate::ShardOutputs;
 use crate::features::ShareContext;
@@ -71,6 +73,7 @@ pub(crate) struct Shares {
     /// The numbers of those with records that wait for their time. They share the memory for that.
     with_waiting: BTreeSet<u64>,
     answers: Answers,
+    replies: Replies,
     timers: BTreeSet<(Mono, ShareKey)>,
     /// No window and no answer expires before this.
     sweep_at: Option<Mono>,
@@ -130,6 +133,7 @@ struct Loaded {
     check_at: Mono,
     /// By their changes.
     acks: VecDeque<ParkedAck>,
+    unsent: Vec<Unsent>,
     mail: Mail,
     scans: Scans,
     /// How many records it had given up when the operator last heard of that, and when the next line may follow.
@@ -221,7 +225,8 @@ impl Shares {
             ShareRequest::Acknowledge { ticket, who, parts } => {
                 self.acknowledge(ticket, &who, &parts, cx);
             }
-            ShareRequest::Release(who) => self.release(cx.now.mono, &who, cx.out),
+            ShareRequest::Release(who) => self.release(cx.now.mono, &who, false, cx.out),
+            ShareRequest::Disconnect(who) => self.release(cx.now.mono, &who, true, cx.out),
         }
     }
 
@@ -268,7 +273,7 @@ impl Shares {
         }
     }
 
-    /// This node leads a partition no more. Its locks end with that.
+    /// This node leads a partition no more. Its locks end with that, unless they are stored.
     pub(crate) fn resign(
         &mut self,
         state_calls: &mut StateCalls,
@@ -325,7 +330,7 @@ impl Shares {
     }
 
     /// The session of a member has ended.
-    fn release(&mut self, now: Mono, who: &ShareMember, out: &mut ShardOutputs) {
+    fn release(&mut self, now: Mono, who: &ShareMember, may_work_on: bool, out: &mut ShardOutputs) {
         let first = ShareKey {
             group: Arc::clone(&who.group),
             partition: load::FIRST_PARTITION,
@@ -335,8 +340,11 @@ impl Shares {
             // A request may have overtaken the end of its session, and no other end follows.
             let is_present = |at: &Mono| now < at.plus_ms(IDLE_MS);
             (hosted.members).retain(|member, at| *member != who.member && is_present(at));
-            if let Some(machine) = hosted.machine_mut() {
-                machine.release(&who.member);
+            if let Some(loaded) = hosted.loaded_mut() {
+                loaded.take_back(|it| it.member == who.member, &mut self.replies, out);
+                if !(may_work_on && loaded.machine.config().is_ordered_by_key) {
+                    loaded.machine.release(&who.member);
+                }
             }
             hosted.touch(key, &mut self.touched);
         }
@@ -360,6 +368,9 @@ impl Shares {
             return;
         };
         hosted.review_changes(cx.now, cx.out);
+        if let Some(loaded) = hosted.loaded_mut() {
+            loaded.review_unsent(cx.now.mono, &mut self.replies, cx.out);
+        }
         // Parked fetches go first, or a scan could push the batches that they have waited for out of memory.
         if hosted.is_scanned() && (hosted.parked.is_empty() || hosted.is_worth_waiting(cx.now.mono))
         {
@@ -432,6 +443,9 @@ impl Shares {
         hosted.line.wake_all(&mut self.waiters, out);
         if let Phase::Loaded(loaded) = hosted.phase {
             self.counted += loaded.machine.counters();
+            for unsent in loaded.unsent {
+                self.replies.settle(unsent.ticket, None, out);
+            }
             for ack in loaded.acks {
                 self.answers.settle(ack, error, out);
             }

@@ -22,7 +22,7 @@ use crate::api::{HandlerError, Request};
 use crate::step_context::StepContext;
 use crate::{Forwarding, Frontend, FrontendOutput, Slot};
 pub(crate) use acquiring::Lent;
-use acquiring::{Acquiring, PARTIAL_WAIT_MS, has_other_leaders};
+use acquiring::{Acquiring, Company, PARTIAL_WAIT_MS, has_other_leaders};
 use answer::Answer;
 use asked::Asked;
 
@@ -112,13 +112,14 @@ impl ShareRequests {
         Ok(())
     }
 
-    /// The shard of the sessions has something to say.
+    /// The shard of the sessions has something to say. A node that `is_stopping` closes connections itself.
     pub(crate) fn session_reply(
         &mut self,
         cx: &mut StepContext<'_>,
         forwarding: &mut Forwarding,
         ticket: Ticket,
         reply: SessionReply,
+        is_stopping: bool,
     ) {
         match reply {
             SessionReply::Stepped(stepped) => {
@@ -126,7 +127,13 @@ impl ShareRequests {
                 let pending = pending.expect("a request stays until its session has answered");
                 self.stepped(cx, forwarding, pending, stepped);
             }
-            SessionReply::Ended(who) => release(cx, &who),
+            // So does one that has lost touch, and a tunnel ends with the node at its other end.
+            SessionReply::Ended(who, is_tunnel)
+                if is_stopping || is_tunnel || !cx.env.view.heirs.is_empty() =>
+            {
+                tell_shards(cx, || ShareRequest::Disconnect(who.clone()));
+            }
+            SessionReply::Ended(who, _) => release(cx, &who),
             SessionReply::Stop(who) => self.end_waits(cx, ticket.connection, Some(&who)),
         }
     }
@@ -271,12 +278,16 @@ impl ShareRequests {
         if !readable.is_empty() {
             let mut wants = pending.asked.wants;
             // To keep its limit, such a client asks one node at a time. Behind a forwarding listener it sees only one.
-            let takes_turns =
-                wants.is_record_limit && pending.client_id.is_none() && !pending.asked.is_forwarded;
-            if takes_turns && has_other_leaders(&cx.env.view, &readable) {
+            let is_direct = pending.client_id.is_none() && !pending.asked.is_forwarded;
+            if is_direct && wants.is_record_limit && has_other_leaders(&cx.env.view, &readable) {
                 wants.max_wait_ms = wants.max_wait_ms.min(PARTIAL_WAIT_MS);
             }
-            let acquiring = Acquiring::new(readable, cx.env.config.shard_count, wants);
+            let company = match is_direct && !wants.is_record_limit {
+                true => Company::by_clock(cx.now, &cx.env.view),
+                false if pending.asked.has_company => Company::Others,
+                false => Company::None,
+            };
+            let acquiring = Acquiring::new(readable, cx.env.config.shard_count, wants, company);
             pending.stage = Stage::Acquiring(acquiring);
             cx.connections.look_at(ticket.connection);
         }
@@ -354,10 +365,14 @@ fn tell_shard(cx: &mut StepContext<'_>, shard: ShardId, request: ShareRequest) {
     cx.out.push(FrontendOutput::Shard(shard, request));
 }
 
-fn release(cx: &mut StepContext<'_>, who: &ShareMember) {
+fn tell_shards(cx: &mut StepContext<'_>, request: impl Fn() -> ShareRequest) {
     for shard in (0..cx.env.config.shard_count).map(ShardId) {
-        tell_shard(cx, shard, ShareRequest::Release(who.clone()));
+        tell_shard(cx, shard, request());
     }
+}
+
+fn release(cx: &mut StepContext<'_>, who: &ShareMember) {
+    tell_shards(cx, || ShareRequest::Release(who.clone()));
 }
 
 fn tell_sessions(cx: &mut StepContext<'_>, request: SessionRequest) {

@@ -19,6 +19,8 @@ pub const CLOSING_EPOCH: i32 = -1;
 /// A tagged field of Chronik's own in a ShareFetch, without content. A forwarding listener sends the request, and has checked
 /// its epoch. The request names all partitions to fetch from.
 pub const FORWARDED_TAG: u32 = 10_000;
+/// Another one without content: the forwarding listener asks other nodes too, so this one lends no last attempt.
+pub const COMPANY_TAG: u32 = 10_001;
 
 /// `share_acquire_mode`: whole batches are acquired.
 pub const BATCH_OPTIMIZED: i8 = 0;

@@ -1,7 +1,9 @@
-//! A member asks for records. Records are locked in the step that sends them, and never before.
+//! A member asks for records. Records are locked in the step that finds them, and never before.
 //!
 //! So a fetch that needs the disk is parked, and begins anew when the records are in memory. One that has records of another
 //! partition does not wait.
+//!
+//! A last attempt travels alone, so that no bad record beside it can use it up.
 
 use std::sync::Arc;
 
@@ -12,7 +14,7 @@ use chronik_share::partition::Loan;
 use chronik_share::state::ShareKey;
 use chronik_share::window::Parcel;
 
-use super::{Bounds, Shares, key_of};
+use super::{Bounds, Shares, Unsent, key_of};
 use crate::features::ShareContext;
 use crate::replicas::Replicas;
 
@@ -32,6 +34,10 @@ pub(super) struct Asking {
 struct Round {
     asking: Asking,
     parts: Vec<AcquiredPart>,
+    /// How many more wait until their locks are stored.
+    unsent: usize,
+    /// One that has a last attempt for a fetch that is alone.
+    withheld: Option<TopicPartition>,
     /// What the request still has room for.
     records: u32,
     bytes: usize,
@@ -59,9 +65,11 @@ impl Shares {
             at_least_one: asking.request.at_least_one,
             asking,
             parts: Vec::new(),
+            unsent: 0,
+            withheld: None,
             awaited: None,
         };
-        // All are loaded, also those that the request has no room for: `latest` means the time of the first fetch.
+        // All are loaded, also those that the request has no room for.
         for partition in &partitions {
             let key = key_of(&round.asking.request.who.group, *partition);
             if let Err(error) = self.acquire_from(key, &mut round, cx) {
@@ -69,8 +77,15 @@ impl Shares {
             }
         }
         let Round {
-            mut asking, parts, ..
+            mut asking,
+            mut parts,
+            ..
         } = round;
+        if round.unsent > 0 {
+            return self
+                .replies
+                .hold(asking.request.ticket, round.unsent, parts);
+        }
         asking.request.partitions = partitions;
         let awaited = round.awaited.filter(|_| parts.is_empty());
         if let Some(hosted) = awaited.and_then(|key| self.touch(&key)) {
@@ -79,6 +94,12 @@ impl Shares {
             return;
         }
         let Asking { request, place, .. } = asking;
+        if let Some(partition) = round.withheld.filter(|_| parts.is_empty()) {
+            parts.push(AcquiredPart {
+                is_last_attempt: true,
+                ..failed(partition, ErrorCode::None)
+            });
+        }
         // A request that could take nothing would be woken again and again.
         let waits = request.watch && request.at_least_one && request.max_records > 0;
         let waits = waits && parts.is_empty();
@@ -125,9 +146,16 @@ impl Shares {
         let machine = hosted.machine_mut().expect("it is open");
         let has_expired = machine.start() < bounds.log_start;
         machine.follow_log_start(bounds.log_start);
-        let loan = machine.begin_loan(round.records, round.asking.request.is_record_limit);
+        let mut loan = machine.begin_loan(round.records, round.asking.request.is_record_limit);
         let end = bounds.end_for(machine);
-        let has_records = machine.next_wanted(&loan).is_some_and(|it| it < end);
+        let has_any = machine.next_wanted(&loan).is_some_and(|it| it < end);
+        if !(round.at_least_one && round.asking.request.is_alone) {
+            loan.pass_last_attempts();
+        }
+        let has_records = has_any && machine.next_wanted(&loan).is_some_and(|it| it < end);
+        if has_any && !has_records {
+            round.withheld = Some(key.partition);
+        }
         if has_expired || has_records {
             self.touch(&key);
         }
@@ -166,19 +194,41 @@ impl Shares {
         if loan.taken().is_empty() {
             return hosted.error().map_or(Ok(()), Err);
         }
-        let (machine, count) = (hosted.machine_mut().expect("it is open"), loan.count());
-        let acquired = machine.lend(cx.now.mono, &round.asking.request.who.member, loan);
-        round.records = round.records.saturating_sub(count);
-        round.bytes = round.bytes.saturating_sub(parcel.bytes);
-        round.at_least_one = false;
-        round.parts.push(AcquiredPart {
+        let (loaded, view) = (hosted.loaded_mut().expect("it is open"), cx.replicas.view());
+        let (count, is_last_attempt) = (loan.count(), loan.is_last_attempt());
+        let request = &round.asking.request;
+        let part = AcquiredPart {
             partition: key.partition,
             error: ErrorCode::None,
             records: parcel.pieces.into_iter().map(ReplyPiece::Memory).collect(),
             bytes: parcel.bytes,
-            acquired,
+            acquired: loaded.machine.lend(cx.now.mono, &request.who.member, loan),
             count,
+            is_last_attempt,
+        };
+        round.records =
+            round
+                .records
+                .saturating_sub(if is_last_attempt { u32::MAX } else { count });
+        round.bytes = round.bytes.saturating_sub(part.bytes);
+        round.at_least_one = false;
+        let lent = Some(&part.acquired).filter(|_| view.has_share_extensions());
+        let Some(change) = lent.and_then(|it| loaded.machine.store_locks(it)) else {
+            round.parts.push(part);
+            return Ok(());
+        };
+        // A member gets at least half of its lock.
+        let wait_ms = i64::from(loaded.machine.config().lock_duration_ms / 2);
+        let wait_ms = wait_ms.min(view.broker.shares.write_timeout_ms);
+        round.unsent += 1;
+        loaded.unsent.push(Unsent {
+            ticket: request.ticket,
+            member: Arc::clone(&request.who.member),
+            part,
+            change,
+            deadline: cx.now.mono.plus_ms(wait_ms),
         });
+        self.touch(&key);
         Ok(())
     }
 
@@ -225,5 +275,6 @@ const fn failed(partition: TopicPartition, error: ErrorCode) -> AcquiredPart {
         bytes: 0,
         acquired: Vec::new(),
         count: 0,
+        is_last_attempt: false,
     }
 }

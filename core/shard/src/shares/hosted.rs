@@ -128,6 +128,7 @@ impl Hosted {
             self.loaded().and_then(|it| it.machine.due_at(time)),
             self.loaded().and_then(|it| it.scans.deadline(now)),
             self.changes.first().map(|it| it.deadline),
+            (self.loaded()).and_then(|it| it.unsent.iter().map(|it| it.deadline).min()),
             self.rest.map(|it| it.until),
             Some(self.patient_until).filter(|at| now < *at && self.open().is_none()),
         ];

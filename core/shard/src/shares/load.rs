@@ -267,6 +267,7 @@ fn loaded(now: Mono, machine: SharePartition, state_epoch: StateEpoch, opens_wit
         sent: 0,
         check_at: now.plus_ms(CHECK_MS),
         acks: VecDeque::new(),
+        unsent: Vec::new(),
         mail: Mail::default(),
         scans: Scans::default(),
         told_given_up: (0, now),

@@ -1,4 +1,4 @@
-//! What the state coordinator keeps of a share-partition. Locks and keys are not among it.
+//! What the state coordinator keeps of a share-partition. Keys are not among it, and locks only with order by key.
 
 use std::cmp::Reverse;
 
@@ -10,6 +10,9 @@ use super::schedule::Schedule;
 use super::verdict::longest_backoff_ms;
 use super::{DeadCause, RangeState, SharePartition};
 use crate::state::{DeliveryState, Losses, StateEpoch, StateWrite, StoredRange, Supplement};
+
+/// Both clocks are rounded, and neither a back-off nor a lock may end early.
+const ROUNDING_MS: i64 = 2;
 
 impl SharePartition {
     /// A share-partition as it was stored. Offsets between the ranges are available.
@@ -111,7 +114,9 @@ impl SharePartition {
         let is_plain =
             |it: &StoredRange| (it.state, it.delivery_count) == (DeliveryState::Available, 0);
         let needs_plain = !whole && !mutant!(AdmissionNotStored);
-        let ranges = changed.into_iter().map(|it| stored(now, it));
+        let ranges = changed
+            .into_iter()
+            .map(|it| stored(now, it, self.is_lock_stored(&it.state)));
         StateWrite {
             state_epoch,
             leader_epoch,
@@ -153,7 +158,10 @@ impl SharePartition {
         // The clock of the last leader may have been far ahead. Then the nearer end is stored, or each load would wait anew.
         let left_ms =
             (stored.backoff_until_ms).map_or(0, |until_ms| until_ms.saturating_sub(now.wall_ms));
-        let longest_ms = longest_backoff_ms(&self.config, attempts);
+        let longest_ms = match stored.state == DeliveryState::Acquired {
+            true => i64::from(self.config.lock_duration_ms) + ROUNDING_MS,
+            false => longest_backoff_ms(&self.config, attempts),
+        };
         let changed = if left_ms > longest_ms {
             self.next_change()
         } else {
@@ -161,13 +169,21 @@ impl SharePartition {
         };
         let left_ms = left_ms.min(longest_ms);
         let like = match stored.state {
-            DeliveryState::Available if attempts == 0 => (State::Available, 0, 0),
+            DeliveryState::Acquired if left_ms > 0 => {
+                let state = self.load_lock(now.mono.plus_ms(left_ms));
+                (state, attempts.saturating_add(1), peers)
+            }
+            DeliveryState::Available | DeliveryState::Acquired if attempts == 0 => {
+                (State::Available, 0, 0)
+            }
             DeliveryState::Available if left_ms > 0 => {
                 let until = now.mono.plus_ms(left_ms);
                 self.backoffs.push(Reverse((until, span.start, span.end)));
                 (State::Delayed { until }, attempts, peers)
             }
-            DeliveryState::Available => (State::Available, attempts, peers),
+            DeliveryState::Available | DeliveryState::Acquired => {
+                (State::Available, attempts, peers)
+            }
             DeliveryState::Archiving if attempts >= self.config.delivery_count_limit => {
                 (State::Archiving(DeadCause::Exhausted), attempts, 0)
             }
@@ -183,16 +199,21 @@ impl SharePartition {
 }
 
 /// A running attempt does not count yet.
-fn stored(now: Now, range: &Range) -> StoredRange {
+fn stored(now: Now, range: &Range, has_lock: bool) -> StoredRange {
+    let wall_ms = |until: Mono| {
+        let left_ms = i64::try_from(until.since(now.mono).as_millis()).unwrap_or(i64::MAX);
+        (now.wall_ms.saturating_add(left_ms)).saturating_add(ROUNDING_MS)
+    };
     let mut backoff_until_ms = None;
     let (state, delivery_count) = match range.state {
         State::Available | State::Blocked => (DeliveryState::Available, range.attempts),
         State::Delayed { until } => {
-            // Both clocks are rounded, and a back-off must not end early.
-            let left_ms = i64::try_from(until.since(now.mono).as_millis() + 2).unwrap_or(i64::MAX);
-            backoff_until_ms =
-                (!mutant!(BackoffEndNotStored)).then(|| now.wall_ms.saturating_add(left_ms));
+            backoff_until_ms = (!mutant!(BackoffEndNotStored)).then(|| wall_ms(until));
             (DeliveryState::Available, range.attempts)
+        }
+        State::Held { until, .. } if has_lock => {
+            backoff_until_ms = Some(wall_ms(until));
+            (DeliveryState::Acquired, range.attempts - 1)
         }
         State::Held { .. } => (DeliveryState::Available, range.attempts - 1),
         State::Archiving(_) => (DeliveryState::Archiving, range.attempts),

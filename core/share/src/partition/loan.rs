@@ -24,6 +24,10 @@ pub struct Loan {
     room: i64,
     /// Set if it is for records that have failed so often.
     suspects: Option<i16>,
+    /// It passes over records whose next attempt is their last.
+    passes_last: bool,
+    /// It has such a record, and so no other.
+    has_last: bool,
     /// All offsets before this one were offered.
     offered: Offset,
     /// It takes no offset from this one on.
@@ -41,6 +45,17 @@ impl Loan {
     #[must_use]
     pub fn count(&self) -> u32 {
         u32::try_from(self.count).unwrap_or(u32::MAX)
+    }
+
+    /// Leaves out last attempts, as the member gets other records beside these.
+    pub const fn pass_last_attempts(&mut self) {
+        self.passes_last = true;
+    }
+
+    /// Whether it is a last attempt, beside which the member must get nothing.
+    #[must_use]
+    pub const fn is_last_attempt(&self) -> bool {
+        self.has_last
     }
 
     /// Takes the first offsets of `span`, which were delivered `attempts` times. `suspect` is the most that one delivery may
@@ -95,6 +110,8 @@ impl SharePartition {
             },
             room: if self.is_scanned() { 0 } else { self.room() },
             suspects: None,
+            passes_last: false,
+            has_last: false,
             offered: Offset::ZERO,
             end: end.unwrap_or(Offset(i64::MAX)),
         }
@@ -106,7 +123,8 @@ impl SharePartition {
         if loan.count >= loan.enough.min(loan.most) {
             return None;
         }
-        let available = self.ranges.of(RangeState::Available, loan.offered).next();
+        let mut available = self.ranges.of(RangeState::Available, loan.offered);
+        let available = available.find(|it| !(loan.passes_last && self.is_last(it.attempts)));
         let end = self.ranges.end();
         let new = (loan.room > 0 && loan.offered <= end).then_some(end);
         let wanted = available.map(|it| it.span.start.max(loan.offered)).or(new);
@@ -125,8 +143,12 @@ impl SharePartition {
         let inside = self.ranges.within(batch.clone());
         for range in inside.filter(|it| it.state == State::Available) {
             let span = range.span.start.max(batch.start)..range.span.end.min(batch.end);
-            let suspect = self.limit_for(range.attempts, range.peers);
-            loan.take(span, range.attempts, suspect);
+            let is_last = self.is_last(range.attempts);
+            if !(is_last && loan.passes_last) {
+                let suspect = self.limit_for(range.attempts, range.peers);
+                let taken = loan.take(span, range.attempts, suspect);
+                loan.has_last |= is_last && taken > 0;
+            }
         }
         let end = self.ranges.end();
         if batch.contains(&end) {
@@ -177,14 +199,20 @@ impl SharePartition {
         loan.taken
     }
 
+    /// Whether the attempt after so many is the last.
+    fn is_last(&self, attempts: i16) -> bool {
+        attempts >= (self.config.delivery_count_limit - 1).max(1)
+            && !mutant!(BadRecordTakesItsBatch)
+    }
+
     /// From half the delivery limit on, each attempt has half the records of the one before, and the last attempt has one. So
     /// one bad record does not use up the attempts of all that came with it.
     fn limit_for(&self, attempts: i16, peers: u32) -> Option<i64> {
         let limit = self.config.delivery_count_limit;
-        if attempts < 2 || mutant!(BadRecordTakesItsBatch) {
-            None
-        } else if attempts >= limit - 1 {
+        if self.is_last(attempts) {
             Some(1)
+        } else if attempts < 2 || mutant!(BadRecordTakesItsBatch) {
+            None
         } else {
             (attempts >= limit - limit / 2).then(|| i64::from(peers / 2).max(1))
         }

@@ -20,6 +20,7 @@ mod acks;
 mod changes;
 mod durable;
 mod loan;
+mod locks;
 mod order;
 mod ranges;
 mod scan;
@@ -66,6 +67,8 @@ pub struct SharePartition {
     order: Option<Order>,
     /// No lock ends before this.
     lock_due: Option<Mono>,
+    /// Set once the host has asked for that, in a group with order by key.
+    stores_locks: bool,
     /// The end of each back-off with its offsets, of which some may be finished since.
     backoffs: BinaryHeap<Reverse<(Mono, Offset, Offset)>>,
     /// As loaded.
@@ -182,7 +185,8 @@ impl SharePartition {
             }
             floor = span.end;
         }
-        let is_stored = spans.clone().any(|(_, kind)| kind != AckKind::Renew);
+        let is_stored =
+            (spans.clone()).any(|(_, kind)| kind != AckKind::Renew || self.stores_locks);
         let change = if is_stored { self.next_change() } else { 0 };
         for (span, kind) in spans {
             let mut verdict =
@@ -215,6 +219,7 @@ impl SharePartition {
     pub fn tick(&mut self, now: Mono) {
         let is_over = |state: &State| state.until().is_some_and(|until| until <= now);
         if self.lock_due.is_some_and(|due| due <= now) {
+            self.end_loaded_locks(now);
             self.counters.timed_out += self.end_attempts(is_over, Some(now));
             let held = self.ranges.of(RangeState::Held, Offset::ZERO);
             self.lock_due = held.filter_map(|it| it.state.until()).min();
@@ -318,6 +323,7 @@ impl SharePartition {
             schedule: Schedule::load(&Supplement::default(), start),
             order: None,
             lock_due: None,
+            stores_locks: false,
             backoffs: BinaryHeap::new(),
             losses: Losses::default(),
             given_up: GivenUp::default(),

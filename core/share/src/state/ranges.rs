@@ -14,7 +14,7 @@ pub(super) const FEW_RANGES: usize = 32;
 pub(super) const MAX_RANGES: usize = 32_768;
 /// Of one range on the wire, with its empty tagged fields.
 const RANGE_BYTES: usize = 20;
-/// Our tagged field of a range, with the end of its back-off.
+/// Our tagged field of a range, with the end of its back-off or its lock.
 const BACKOFF_TAG: u32 = 10_000;
 
 /// Lays `changes` over `below`, and leaves out the offsets before `start`. A later change wins over an earlier one.
@@ -136,7 +136,7 @@ pub(super) fn read_ranges(it: &mut Reader<'_>) -> Result<Option<Vec<StoredRange>
     let mut ranges = Vec::with_capacity(count);
     for _ in 0..count {
         let (first, end) = (Offset(it.i64()?), Offset(it.i64()?).next());
-        let (state, delivery_count) = (DeliveryState::from_code(it.i8()?), it.i16()?);
+        let (code, delivery_count) = (it.i8()?, it.i16()?);
         let mut backoff_until_ms = None;
         it.visit_tags(|tag, mut it| {
             if tag == BACKOFF_TAG {
@@ -144,6 +144,10 @@ pub(super) fn read_ranges(it: &mut Reader<'_>) -> Result<Option<Vec<StoredRange>
             }
             Ok(())
         })?;
+        let state = match code == DeliveryState::Acquired.code() && backoff_until_ms.is_some() {
+            true => Some(DeliveryState::Acquired),
+            false => DeliveryState::from_code(code),
+        };
         let is_valid = Offset::ZERO <= first && first < end && delivery_count >= 0;
         ranges.extend(state.filter(|_| is_valid).map(|state| StoredRange {
             first,

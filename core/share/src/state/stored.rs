@@ -57,11 +57,13 @@ impl StateEpoch {
     pub const NONE: Self = Self(-1);
 }
 
-/// What has become of a record, with Kafka's numbers. Number 1 is "acquired", which is never stored.
+/// What has become of a record, with Kafka's numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum DeliveryState {
     /// It may be delivered.
     Available = 0,
+    /// A member of a group with order by key holds it. It is stored from feature version 4 on.
+    Acquired = 1,
     /// A member has accepted it.
     Acknowledged = 2,
     /// It is delivered no more, and still has to become a dead letter (KIP-1191).
@@ -77,7 +79,7 @@ impl DeliveryState {
         self as i8
     }
 
-    /// The state with this number. A lock is not durable, so "acquired" is read as available.
+    /// The state with this number. "Acquired" is read as available, since it needs the end of its lock.
     #[must_use]
     pub const fn from_code(code: i8) -> Option<Self> {
         match code {
@@ -107,7 +109,7 @@ pub struct StoredRange {
     pub state: DeliveryState,
     /// How many attempts to deliver them have ended.
     pub delivery_count: i16,
-    /// When their back-off ends, in ms since 1970. It is stored from feature version 3 on.
+    /// When their back-off or their lock ends, in ms since 1970. It is stored from feature version 3 on.
     pub backoff_until_ms: Option<i64>,
 }
 

@@ -153,7 +153,7 @@ impl Bench {
                 "acknowledge"
             }
             ShareRequest::Cancel(_) => "cancel",
-            ShareRequest::Release(_) => "release",
+            ShareRequest::Release(_) | ShareRequest::Disconnect(_) => "release",
         };
         self.asked.push(kind);
     }
@@ -172,7 +172,10 @@ impl Bench {
             }
             SessionRequest::HangUp(ticket) => {
                 let ended = self.sessions.hang_up(()).into_iter();
-                (ticket, ended.map(|it| SessionReply::Ended(it.0)).collect())
+                (
+                    ticket,
+                    ended.map(|it| SessionReply::Ended(it.0, false)).collect(),
+                )
             }
         };
         for reply in replies.into_iter().map(Box::new) {
@@ -204,6 +207,7 @@ impl Bench {
             bytes,
             acquired: vec![acquired; (count > 0).into()],
             count,
+            is_last_attempt: false,
         };
         let parts = (count > 0 || !error.is_none()).then_some(part);
         let parts = parts.into_iter().collect();

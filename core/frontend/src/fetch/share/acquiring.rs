@@ -15,6 +15,34 @@ use crate::step_context::StepContext;
 const HOLDING_WAIT_MS: i64 = 10;
 /// The longest wait of a fetch that reaches only some of its member's leaders. The next fetch asks the others.
 pub(super) const PARTIAL_WAIT_MS: i64 = 50;
+/// Nodes take turns of this length in lending last attempts. The second half of each is for clocks and networks.
+const TURN_MS: i64 = 400;
+
+/// Whether other nodes lend to the member beside this fetch. Its client would hand all of that out as one poll.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Company {
+    None,
+    /// They lend it no last attempt, until this fetch has waited.
+    OwnTurn,
+    /// It has come in the turn of another node.
+    OtherTurn,
+    /// A forwarding listener asks them too.
+    Others,
+}
+
+impl Company {
+    /// For a client that asks all nodes at once. It asks again only when it has worked off what it got.
+    pub(super) fn by_clock(now: Now, view: &ClusterView) -> Self {
+        let nodes = || view.image.live_brokers().map(|it| it.node_id);
+        let (count, place) = (nodes().count(), nodes().position(|it| it == view.node_id));
+        let half_turns = usize::try_from(now.wall_ms / (TURN_MS / 2)).unwrap_or(0);
+        match place {
+            Some(place) if count > 1 && half_turns % (2 * count) == 2 * place => Self::OwnTurn,
+            Some(_) if count > 1 => Self::OtherTurn,
+            Some(_) | None => Self::None,
+        }
+    }
+}
 
 /// A fetch that goes round its shards.
 #[derive(Debug)]
@@ -22,7 +50,9 @@ pub(super) struct Acquiring {
     /// In the order in which they are asked.
     sources: Vec<Source>,
     pub(super) left: Wants,
+    company: Company,
     pub(super) has_begun: bool,
+    has_waited: bool,
     /// A shard has yet to answer.
     is_asking: bool,
     has_records: bool,
@@ -77,7 +107,12 @@ impl Lent {
 }
 
 impl Acquiring {
-    pub(super) fn new(partitions: Vec<TopicPartition>, shard_count: u16, left: Wants) -> Self {
+    pub(super) fn new(
+        partitions: Vec<TopicPartition>,
+        shard_count: u16,
+        left: Wants,
+        company: Company,
+    ) -> Self {
         let mut sources: Vec<Source> = Vec::new();
         for partition in partitions {
             let shard = ShardId::of(partition, shard_count);
@@ -94,7 +129,9 @@ impl Acquiring {
         Self {
             sources,
             left,
+            company,
             has_begun: false,
+            has_waited: false,
             is_asking: false,
             has_records: false,
             has_error: false,
@@ -117,7 +154,14 @@ impl Acquiring {
             self.left.max_records = self.left.max_records.saturating_sub(part.count);
             self.left.max_bytes = self.left.max_bytes.saturating_sub(part.bytes);
             self.room_bytes = self.room_bytes.map(|it| it.saturating_sub(part.bytes));
-            answer.take(part);
+            match (part.is_last_attempt, part.count) {
+                (false, _) => answer.take(part),
+                (true, 0) => self.hurry(),
+                (true, _) => {
+                    self.stop();
+                    answer.take(part);
+                }
+            }
         }
     }
 
@@ -141,6 +185,13 @@ impl Acquiring {
     /// No shard is asked any more.
     pub(super) const fn stop(&mut self) {
         self.left.max_records = 0;
+    }
+
+    /// A last attempt waits for a later fetch.
+    fn hurry(&mut self) {
+        let is_early = self.company == Company::OtherTurn && !self.has_waited;
+        let wait_ms = if is_early { PARTIAL_WAIT_MS } else { 0 };
+        self.left.max_wait_ms = self.left.max_wait_ms.min(wait_ms);
     }
 
     const fn waits(&self) -> bool {
@@ -188,7 +239,7 @@ impl Pending {
             return self.end_acquiring(cx);
         }
         let Some(source) = due else {
-            it.room_bytes = None;
+            (it.room_bytes, it.has_waited) = (None, true);
             if self.deadline.is_none() {
                 let deadline = cx.now.mono.plus_ms(it.left.max_wait_ms);
                 cx.timers.arm(*self.deadline.insert(deadline), self.ticket);
@@ -219,6 +270,8 @@ impl Pending {
             is_record_limit: it.left.is_record_limit,
             max_bytes: it.left.max_bytes.min(room_bytes),
             at_least_one: !it.has_records,
+            is_alone: it.company == Company::None
+                || (it.company == Company::OwnTurn && !it.has_waited),
             watch,
         };
         tell_shard(cx, source.shard, ShareRequest::Acquire(acquire));

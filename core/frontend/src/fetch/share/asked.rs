@@ -7,8 +7,8 @@ use chronik_model::rights::Operation::Read;
 use chronik_model::{ErrorCode, PartitionIndex, TopicId, TopicPartition};
 use chronik_protocol::messages::decode_request;
 use chronik_protocol::share::{
-    AcknowledgementBatch, BATCH_OPTIMIZED, CLOSING_EPOCH, FORWARDED_TAG, OPENING_EPOCH,
-    RECORD_LIMIT, ShareAcknowledgeRequest, ShareFetchRequest,
+    AcknowledgementBatch, BATCH_OPTIMIZED, CLOSING_EPOCH, COMPANY_TAG, FORWARDED_TAG,
+    OPENING_EPOCH, RECORD_LIMIT, ShareAcknowledgeRequest, ShareFetchRequest,
 };
 use chronik_protocol::{ApiKey, TopicRef};
 use chronik_security::authorizer::Resource;
@@ -29,6 +29,8 @@ pub(super) struct Asked {
     pub(super) who: ShareMember,
     /// It has [`FORWARDED_TAG`].
     pub(super) is_forwarded: bool,
+    /// It has [`COMPANY_TAG`].
+    pub(super) has_company: bool,
     /// It closes its session.
     pub(super) is_last: bool,
     pub(super) is_renewal: bool,
@@ -107,6 +109,7 @@ pub(super) fn read(
     let asked = Asked {
         who,
         is_forwarded: body.tags.contains_key(&FORWARDED_TAG),
+        has_company: body.tags.contains_key(&COMPANY_TAG),
         is_last,
         is_renewal: body.is_renew_ack,
         fetches: is_fetch && !is_last && !body.is_renew_ack,

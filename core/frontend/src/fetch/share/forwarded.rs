@@ -1,16 +1,17 @@
 //! Share requests on a forwarding listener. The member's session is here. Each leader gets a ShareFetch with [`FORWARDED_TAG`],
 //! which needs no epoch: the tunnels of two connections would not keep one in order.
 //!
-//! The leaders are asked at once, and each for a part of the limits, since nothing that they lend may be left out.
+//! The leaders are asked at once, and each for a part of the limits, since nothing that they lend may be left out. A last attempt
+//! travels alone, so some fetches go to one leader only.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_messages::{ClusterView, ReplyPiece, ShareMember};
-use chronik_model::{ErrorCode, IntoBTree, NodeId, TopicPartition};
+use chronik_model::{ErrorCode, Form, IntoBTree, NodeId, TopicPartition};
 use chronik_protocol::messages::{decode_response, encode_request};
 use chronik_protocol::share::{
-    AcknowledgementBatch, CLOSING_EPOCH, FORWARDED_TAG, ForgottenTopic, OPENING_EPOCH,
+    AcknowledgementBatch, CLOSING_EPOCH, COMPANY_TAG, FORWARDED_TAG, ForgottenTopic, OPENING_EPOCH,
     ShareFetchRequest, ShareFetchResponse, SharePartition, ShareTopic,
 };
 use chronik_protocol::{ApiKey, RequestHeader};
@@ -26,6 +27,8 @@ use crate::api::forward::{ANSWER_MS, Frames, MAX_FETCH_BYTES, Manner, Plan};
 use crate::step_context::StepContext;
 
 const VERSION: i16 = 2;
+/// One of so many fetches goes to a single leader, and does not wait.
+const ALONE_EVERY: usize = 4;
 
 /// What one leader is asked.
 #[derive(Debug, Default)]
@@ -55,6 +58,15 @@ impl Pending {
             }
         }
         asked.wants.max_bytes = asked.wants.max_bytes.min(most_bytes(cx, ticket.connection));
+        let has_tag = view.image.level() >= Form::Tag(78, 10_001).level();
+        let has_several = has_tag && parts.len() > 1 && asked.wants.max_records > 1;
+        asked.has_company = has_several && session.turn % ALONE_EVERY < ALONE_EVERY - 1;
+        if has_several && !asked.has_company {
+            let place = session.turn / ALONE_EVERY % parts.len();
+            let chosen = parts.keys().nth(place).copied();
+            parts.retain(|node, _| Some(*node) == chosen);
+            asked.wants.max_wait_ms = 0;
+        }
         divide(&mut parts, &mut asked.wants, session.turn);
         for (partition, acks) in std::mem::take(&mut asked.acks) {
             let part = parts.entry(leader_of(view, partition)).or_default();
@@ -145,6 +157,7 @@ fn empty_request(who: &ShareMember) -> ShareFetchRequest {
 fn request(asked: &Asked, part: &Part) -> ShareFetchRequest {
     let mut request = empty_request(&asked.who);
     request.is_renew_ack = asked.is_renewal;
+    (request.tags).extend(asked.has_company.then(|| (COMPANY_TAG, Bytes::new())));
     if asked.is_last {
         request.share_session_epoch = CLOSING_EPOCH;
     }

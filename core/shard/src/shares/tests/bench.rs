@@ -268,6 +268,7 @@ impl Bench {
             is_record_limit: true,
             max_bytes: 1 << 20,
             at_least_one: true,
+            is_alone: true,
             watch: false,
         }
     }

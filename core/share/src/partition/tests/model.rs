@@ -133,7 +133,7 @@ impl Run {
                 if is_enough || taken.len() >= most || (is_new && room <= 0 && !is_skipped) {
                     return taken;
                 }
-                let is_suspect = attempts >= 2 && 2 * attempts >= limit;
+                let is_suspect = (attempts >= 2 && 2 * attempts >= limit) || attempts + 1 >= limit;
                 let kind = is_suspect.then_some(attempts);
                 if state != State::Available {
                     continue;
