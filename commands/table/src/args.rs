@@ -52,7 +52,7 @@ pub enum TableCommand {
     Continue(ContinueArgs),
     /// Let the cluster go on with a table that was copied or moved to its place.
     Adopt(AdoptArgs),
-    /// List the changes that can make a query wrong, such as split and renamed columns, and end the warning of them.
+    /// Let a table go on that has stopped before a record which would make it wrong, and end the warning of renamed columns.
     Accept(ChangeArgs),
     /// Give the columns that 0.3.0 has made the names and types that a new table would have.
     Upgrade(ChangeArgs),
@@ -159,6 +159,9 @@ pub struct Selection {
     /// Only records that this query of `search` finds, such as status:failed.
     #[arg(long = "where", value_name = "SEARCH")]
     pub search: Option<String>,
+    /// Go on at records that would stop a table, such as one whose field needs a second column.
+    #[arg(long)]
+    pub accept: bool,
     #[command(flatten)]
     pub values: ValueArgs,
 }
@@ -176,7 +179,7 @@ pub struct ValueArgs {
 /// Where a stopped table goes on.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub enum Resume {
-    /// At the table's offsets, or where a log has lost records. For a topic that was mirrored, restored, recovered or truncated, and to accept a gap or new keys.
+    /// At the table's offsets, or where a log has lost records. For a topic that was mirrored, restored, recovered or truncated, and to accept a gap.
     Table,
     /// At the log start. For a topic that was created again, with other records.
     Start,

@@ -2,7 +2,8 @@
 
 use chronik_cli::{Output, Prompt};
 use chronik_client::{Client, ClientError, ClientResult, described, plain};
-use chronik_table::{Change, Shredder, Table, TableError};
+use chronik_table::{Change, Doubt, Offsets, Table, TableError};
+use chronik_table_client::Source;
 use serde::Serialize;
 
 use crate::args::ChangeArgs;
@@ -15,9 +16,15 @@ described! {
     /// What `table accept` and `table upgrade` find.
     #[derive(Debug, Serialize)]
     pub struct Changes {
-        /// Each change that can make a query wrong, and that nobody had accepted.
+        /// Why the next record would make the table wrong, and each change that nobody had accepted.
         pub changes: Vec<String>,
     }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Edit {
+    Accept,
+    Upgrade,
 }
 
 pub(crate) fn accept(
@@ -25,9 +32,8 @@ pub(crate) fn accept(
     client: &mut Client,
     prompt: Option<Prompt<'_>>,
 ) -> ClientResult<Output> {
-    let warning =
-        "The status and doctor no longer warn of these changes. The columns stay as they are.";
-    alter(args, client, prompt, warning, Shredder::accept_changes)
+    let warning = "The status and doctor no longer tell of this.";
+    alter(args, client, prompt, warning, Edit::Accept)
 }
 
 pub(crate) fn upgrade(
@@ -36,7 +42,7 @@ pub(crate) fn upgrade(
     prompt: Option<Prompt<'_>>,
 ) -> ClientResult<Output> {
     let warning = "With its next record, each column gets the name of its field. One that gets another type keeps its values so far in NAME_old.";
-    alter(args, client, prompt, warning, Shredder::upgrade)
+    alter(args, client, prompt, warning, Edit::Upgrade)
 }
 
 fn alter(
@@ -44,7 +50,7 @@ fn alter(
     client: &mut Client,
     prompt: Option<Prompt<'_>>,
     warning: &str,
-    edit: fn(&mut Shredder),
+    edit: Edit,
 ) -> ClientResult<Output> {
     let (warehouse, topic) = (args.table.warehouse(client)?, args.table.topic.as_str());
     let failed = |why: TableError| ClientError::cannot(format!("change the table of {topic}"), why);
@@ -55,37 +61,58 @@ fn alter(
         table.progress().check_name(topic).map_err(failed)?;
         ClientResult::Ok(table)
     };
-    let changes = open()?.changes();
-    let mut lines = vec![format!(
+    let found = findings(&open()?, edit);
+    let (mut plan, mut ends) = (Vec::new(), Offsets::new());
+    if let Some(doubt) = &found.0 {
+        let ((_, result), offset, partition) =
+            (doubt.cause.advice(), doubt.offset, doubt.partition);
+        plan.push(format!(
+            "The table of {topic} has stopped before offset {offset} of partition {partition}. If it goes on, {result}."
+        ));
+        let source = Source::open(client, &args.table.topic);
+        ends = source.and_then(|mut it| it.ends()).map_err(failed)?;
+    }
+    let reasons = found.0.iter().flat_map(|it| &it.reasons);
+    let changes = Vec::from_iter(reasons.chain(&found.1).cloned());
+    plan.push(format!(
         "Changes of the table of {topic}: {}",
         changes.len()
-    )];
-    lines.extend(changes.iter().map(|it| format!("  {}", plain(it))));
-    let plan = Output::new(
-        Changes {
-            changes: changes.clone(),
-        },
-        lines,
-    );
+    ));
+    plan.extend(changes.iter().map(|it| format!("  {}", plain(it))));
+    let commit = || {
+        let mut table = open()?;
+        if findings(&table, edit) != found {
+            let why = "it has changed meanwhile, so run the command again";
+            return Err(failed(TableError::Outdated(why)));
+        }
+        let (mut shredder, mut progress) =
+            (table.shredder().map_err(failed)?, table.progress().clone());
+        match edit {
+            Edit::Accept => shredder.accept_changes(),
+            Edit::Upgrade => shredder.upgrade(),
+        }
+        progress.accept(ends.clone());
+        Ok(table.commit(&Change {
+            shredder: Some(&shredder),
+            progress: found.0.as_ref().map(|_| &progress),
+            ..Change::default()
+        }))
+    };
+    let plan = Output::new(Changes { changes }, plan);
     args.confirmation.run(prompt, plan, warning, || {
-        let mut attempts = 0;
-        loop {
-            let mut table = open()?;
-            if table.changes() != changes {
-                return Err(failed(TableError::Outdated(
-                    "it has changed meanwhile, so run the command again",
-                )));
-            }
-            let mut shredder = table.shredder().map_err(failed)?;
-            edit(&mut shredder);
-            attempts += 1;
-            match table.commit(&Change {
-                shredder: Some(&shredder),
-                ..Change::default()
-            }) {
-                Err(TableError::Outdated(_)) if attempts < MAX_ATTEMPTS => {}
+        for _ in 1..MAX_ATTEMPTS {
+            match commit()? {
+                Err(TableError::Outdated(_)) => {}
                 outcome => return outcome.map_err(failed),
             }
         }
+        commit()?.map_err(failed)
     })
+}
+
+/// The doubt that `edit` ends, and the changes. A commit with offsets would end a rollback too, so that comes first.
+fn findings(table: &Table<'_>, edit: Edit) -> (Option<Doubt>, Vec<String>) {
+    let ends_doubt = edit == Edit::Accept && table.rollback().is_none();
+    let doubt = table.progress().doubt.clone();
+    (doubt.filter(|_| ends_doubt), table.changes())
 }

@@ -8,14 +8,15 @@ use chronik_cli::report::{count, size};
 use chronik_cli::{GlobalArgs, Output, tell};
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{Client, ClientError, ClientResult, IfMissing, described, now_ms, plain};
+use chronik_model::batch::RecordView;
 use chronik_model::config::{Layers, TopicConfig, TopicTable};
 use chronik_model::{IntoBTree, TopicName};
 use chronik_objects::{Settings, Store};
 use chronik_registry_client::{Decode, Registry};
 use chronik_search::{Cursor, Operator, Order, Query, QueryError, Step, Syntax, Walk};
 use chronik_search_client::{ClusterLogs, Route};
-use chronik_table::{Partitioner, Shredded, Shredder, TableError, TableResult};
-use chronik_table_client::{Converter, Finished, Schemas};
+use chronik_table::{Accepted, Gate, Partitioner, Shredded, Shredder, TableError, TableResult};
+use chronik_table_client::{Converter, Finished, ParquetFile, Schemas, Upserts};
 use serde::Serialize;
 
 use crate::args::{Selection, ValueArgs};
@@ -24,6 +25,8 @@ use crate::args::{Selection, ValueArgs};
 pub(crate) const PROGRESS_EVERY: Duration = Duration::from_secs(2);
 /// The most partitions that the text names. `-o json` has all.
 const NAMED_PARTITIONS: usize = 12;
+/// The position delete file of an export that [follows the mode](Export::follows_mode).
+pub(crate) const REPLACED: &str = "replaced";
 
 described! {
     /// What an export has written.
@@ -31,7 +34,7 @@ described! {
     pub struct Exported {
         /// The topic.
         pub topic: String,
-        /// One for each record.
+        /// How many it has.
         pub rows: u64,
         /// Rows that have an error and the raw value.
         pub rejected_records: u64,
@@ -65,6 +68,17 @@ pub(crate) struct Export<'a> {
     pub globals: &'a GlobalArgs,
     /// Ends it with an error.
     pub is_interrupted: &'a AtomicBool,
+    /// Whether an upsert topic gives a row for each key.
+    pub follows_mode: bool,
+}
+
+/// One reading of the topic.
+struct Pass<'a> {
+    converter: &'a mut Converter,
+    upserts: Option<Upserts<'a>>,
+    store: &'a dyn Store,
+    /// Of the topic.
+    partitions: usize,
 }
 
 pub(crate) fn run(
@@ -78,6 +92,7 @@ pub(crate) fn run(
         selection,
         globals,
         is_interrupted: &AtomicBool::new(false),
+        follows_mode: false,
     };
     let exported = export.write(client, topic, to)?;
     let mut lines = exported.lines();
@@ -134,20 +149,32 @@ impl Export<'_> {
     ) -> ClientResult<()> {
         let values = &self.selection.values;
         self.query().map_err(usage)?;
-        client.topic(topic, IfMissing::Fail)?;
+        let partitions = client.topic(topic, IfMissing::Fail)?.partitions.len();
         let (registry, settings) = (
             values.registry.open(self.globals)?,
             values.settings_of(client, topic)?,
         );
-        let schemas = Schemas::new(&registry, topic, settings.format);
-        let mut converter = Converter::new(
-            schemas,
-            Shredder::default(),
-            Partitioner::default(),
-            &std::env::temp_dir(),
+        let (is_upsert, spool) = (
+            settings.is_upsert && self.follows_mode,
+            std::env::temp_dir(),
         );
+        if is_upsert && self.selection.search.is_some() {
+            return Err(ClientError::Usage(format!(
+                "--where would hide updates from the upsert topic {topic}: put the condition into the query"
+            )));
+        }
+        let schemas = Schemas::new(&registry, topic, settings.format);
+        let shredder = Shredder::empty(is_upsert);
+        let mut converter = Converter::new(schemas, shredder, Partitioner::default(), &spool);
         loop {
-            self.convert(client, (topic, &registry), &mut converter, store, exported)?;
+            let (shredder, seed) = (converter.shredder(), now_ms().cast_unsigned());
+            let pass = Pass {
+                upserts: is_upsert.then(|| Upserts::new(&registry, topic, shredder, &spool, seed)),
+                converter: &mut converter,
+                store,
+                partitions,
+            };
+            self.convert(client, (topic, &registry), pass, exported)?;
             if !converter.take_renamed() {
                 break;
             }
@@ -165,7 +192,7 @@ impl Export<'_> {
         exported
             .notes
             .extend(changes.iter().map(|it| format!("Note: {}.", plain(it))));
-        exported.notes.extend(settings.is_upsert.then(|| {
+        exported.notes.extend((settings.is_upsert && !is_upsert).then(|| {
             "This has a row for each record, as it was written. The topic's table has one for each key.".to_owned()
         }));
         Ok(())
@@ -175,12 +202,11 @@ impl Export<'_> {
         &self,
         client: &mut Client,
         (topic, registry): (&TopicName, &Registry),
-        converter: &mut Converter,
-        store: &dyn Store,
+        mut pass: Pass<'_>,
         exported: &mut Exported,
     ) -> ClientResult<()> {
         let cannot = |why: &str| ClientError::cannot(format!("export {topic}"), why);
-        let failed = |error: TableError| cannot(&error.to_string());
+        let failed = |error: TableError| refusal(topic, &error);
         let query = self.query().map_err(usage)?;
         let mut reader = Client::for_brokers(self.globals.brokers.clone(), client.timeout())
             .with_login(client.login().clone());
@@ -190,16 +216,24 @@ impl Export<'_> {
             .map_err(|_name| cannot("it is gone"))?;
         let mut walk = Walk::open(Cursor::new(query, Order::OldestFirst, &topics), &mut logs)
             .map_err(usage)?;
-        let mut told_at = Instant::now();
+        let accepted = self
+            .selection
+            .accept
+            .then(Accepted::all)
+            .unwrap_or_default();
+        let (mut told_at, mut files, mut rejected) = (Instant::now(), Vec::new(), 0);
+        let store = pass.store;
+        let mut sink = |it: Finished| {
+            files.push((file_name(files.len()), it.file.rows));
+            exported.add(store, it)
+        };
         loop {
             match walk.step(&mut logs) {
                 Step::Hit(hit) => {
-                    let shredded =
-                        converter.push(client, hit.partition.0, &hit.record.view(), &mut |it| {
-                            exported.add(store, it)
-                        });
-                    exported.rejected_records +=
-                        u64::from(shredded.map_err(failed)? == Shredded::Rejected);
+                    let record = hit.record.view();
+                    let gate = accepted.at(hit.partition.0, record.offset.0);
+                    let shredded = pass.push(client, &record, gate, &mut sink);
+                    rejected += u64::from(shredded.map_err(failed)? == Shredded::Rejected);
                 }
                 Step::Read if self.is_interrupted.load(Ordering::Relaxed) => {
                     return Err(cannot("it was interrupted"));
@@ -223,15 +257,9 @@ impl Export<'_> {
                 why,
             ));
         }
-        converter
-            .finish(&mut |it| exported.add(store, it))
-            .map_err(failed)?;
-        if exported.files.is_empty() {
-            converter
-                .empty_file()
-                .and_then(|it| exported.add(store, it))
-                .map_err(failed)?;
-        }
+        pass.converter.finish(&mut sink).map_err(failed)?;
+        pass.finish(&files, exported).map_err(failed)?;
+        exported.rejected_records = rejected;
         for it in coverage.partitions {
             let covered = it.searched.map(|range| Covered {
                 partition: it.partition.0,
@@ -267,6 +295,40 @@ impl Export<'_> {
     }
 }
 
+impl Pass<'_> {
+    fn push(
+        &mut self,
+        client: &mut Client,
+        record: &RecordView<'_>,
+        gate: Gate<'_>,
+        sink: &mut dyn FnMut(Finished) -> TableResult<()>,
+    ) -> TableResult<Shredded> {
+        match &mut self.upserts {
+            Some(it) => it.push(
+                client,
+                self.converter,
+                (record, gate),
+                self.partitions,
+                sink,
+            ),
+            None => self.converter.push(client, record, gate, sink),
+        }
+    }
+
+    /// `files` have all rows, each with its name and count.
+    fn finish(&mut self, files: &[(String, u64)], exported: &mut Exported) -> TableResult<()> {
+        if files.is_empty() {
+            exported.add(self.store, self.converter.empty_file()?)?;
+        }
+        let replaced = self.upserts.as_mut().map(|it| it.replaced_in(files));
+        let Some(file) = replaced.transpose()?.flatten() else {
+            return Ok(());
+        };
+        exported.rows -= file.rows;
+        exported.put(self.store, REPLACED, file)
+    }
+}
+
 impl Exported {
     /// What it covers, for people.
     pub(crate) fn lines(&self) -> Vec<String> {
@@ -292,12 +354,15 @@ impl Exported {
     }
 
     fn add(&mut self, store: &dyn Store, Finished { file, .. }: Finished) -> TableResult<()> {
-        let name = file_name(self.files.len());
         self.rows += file.rows;
+        self.put(store, &file_name(self.files.len()), file)
+    }
+
+    fn put(&mut self, store: &dyn Store, name: &str, file: ParquetFile) -> TableResult<()> {
         self.bytes += file.bytes.len() as u64;
-        self.files.push(name.clone());
+        self.files.push(name.to_owned());
         store
-            .put_shared(&name, file.bytes)
+            .put_shared(name, file.bytes)
             .map_err(|why| TableError::Storage(format!("{name}: {why}")))
     }
 }
@@ -324,6 +389,15 @@ impl ValueArgs {
             ..table
         })
     }
+}
+
+fn refusal(topic: &TopicName, error: &TableError) -> ClientError {
+    let refusal = ClientError::cannot(format!("export {topic}"), plain(&error.to_string()));
+    let TableError::Doubt(doubt) = error else {
+        return refusal;
+    };
+    let (change, result) = doubt.cause.advice();
+    refusal.advising(format!(". {change} To go on, add --accept: then {result}"))
 }
 
 fn file_name(number: usize) -> String {

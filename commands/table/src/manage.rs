@@ -14,7 +14,8 @@ use chronik_model::IntoBTree;
 use chronik_runtime::java::read_properties;
 use chronik_status::TableStatus;
 use chronik_table::{
-    Change, FileName, Position, Progress, Rollback, Storage, Table, TableError, Version,
+    Cause, Change, FileName, Offsets, Position, Progress, Rollback, Storage, Table, TableError,
+    Version,
 };
 use chronik_table_client::{Host, Remembered, Source, Warehouse, Writer};
 use serde::Serialize;
@@ -152,6 +153,10 @@ fn continued(
 ) -> ClientResult<Progress> {
     let mut new = table.progress().clone();
     new.is_rolled_back = false;
+    if new.doubt.as_ref().is_some_and(|it| it.cause == Cause::Keys) {
+        new.accept(Offsets::new());
+    }
+    new.forget_records();
     let refuse = |why: &str| Err(ClientError::Usage(why.to_owned()));
     let is_same_topic = new.origin == *source.origin();
     let partitions = match (args.from, table.rollback()) {

@@ -11,7 +11,7 @@ use chronik_model::{IntoBTree, TopicName};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
 use crate::args::SqlArgs;
-use crate::export::Export;
+use crate::export::{Export, REPLACED};
 
 const DUCKDB: &str = "duckdb";
 /// The words that a table follows.
@@ -67,15 +67,15 @@ pub(crate) fn run(args: &SqlArgs, client: &mut Client, globals: &GlobalArgs) -> 
         selection: &args.selection,
         globals,
         is_interrupted: &is_interrupted,
+        follows_mode: true,
     };
     let (mut views, mut covered) = (String::new(), Vec::new());
     for topic in topics {
         let to = format!("{}/{topic}", folder.path().display());
-        covered.extend(export.write(client, topic, &to)?.lines());
-        let files = format!("'{}/*.parquet'", to.replace('\'', "''"));
-        views += &format!(
-            "CREATE VIEW \"{topic}\" AS FROM read_parquet({files}, union_by_name = true);"
-        );
+        let exported = export.write(client, topic, &to)?;
+        covered.extend(exported.lines());
+        let rows = rows_in(&to, exported.files.iter().any(|it| it == REPLACED));
+        views += &format!("CREATE VIEW \"{topic}\" AS {rows};");
     }
     let mut duckdb = Command::new(DUCKDB);
     duckdb.args((globals.output == OutputFormat::Json).then_some("-json"));
@@ -91,6 +91,19 @@ pub(crate) fn run(args: &SqlArgs, client: &mut Client, globals: &GlobalArgs) -> 
             format!("duckdb has ended with {status}"),
         )),
     }
+}
+
+/// The query for the rows of an export. No table has a column `_file`.
+fn rows_in(folder: &str, has_replaced: bool) -> String {
+    let folder = folder.replace('\'', "''");
+    let files = format!("'{folder}/*.parquet', union_by_name = true");
+    if !has_replaced {
+        return format!("FROM read_parquet({files})");
+    }
+    format!(
+        "SELECT * EXCLUDE (_file, file_row_number) FROM read_parquet({files}, filename = '_file', file_row_number = true) r \
+         ANTI JOIN read_parquet('{folder}/{REPLACED}') d ON parse_filename(r._file) = d.file_path AND r.file_row_number = d.pos"
+    )
 }
 
 /// SQL ignores case, and Kafka does not.

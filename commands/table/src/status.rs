@@ -42,7 +42,7 @@ described! {
         pub unstable_offsets: u64,
         /// Why new files do not have the partition spec that was asked for.
         pub ignored_spec: Option<String>,
-        /// The first changes that can make a query wrong, such as a split or renamed column, until `table accept`.
+        /// The first changes that can make a query wrong, such as a renamed column, until `table accept`.
         pub changes: Vec<String>,
         /// How many there are in all.
         pub change_count: u64,
@@ -153,13 +153,6 @@ pub(crate) fn lines(rows: &[TableRow], in_detail: bool) -> Vec<String> {
                 "\nThe table of {} waits for an open transaction, which hides {} offsets.",
                 plain(&row.topic),
                 row.unstable_offsets
-            ));
-        }
-        if row.moved_keys > 0 {
-            lines.push(format!(
-                "\nThe table of {} has met keys in two partitions {} times.",
-                plain(&row.topic),
-                row.moved_keys
             ));
         }
         if let Some(why) = &row.ignored_spec {

@@ -52,14 +52,12 @@ pub struct TableStatus {
     pub missed_offsets: u64,
     /// When the writer last found such a gap, in ms since 1970.
     pub missed_at_ms: Option<i64>,
-    /// The first of the changes that queries have to know of, such as a split or renamed column, until they are accepted.
+    /// The first of the changes that queries have to know of, such as a renamed column, until they are accepted.
     pub changes: Vec<String>,
     /// How many there are in all.
     pub change_count: u64,
     /// How often a key of an upsert table was met in another partition than before.
     pub moved_keys: u64,
-    /// When that last happened, in ms since 1970.
-    pub moved_at_ms: Option<i64>,
     /// Offsets from the first open transaction of each partition on, which the writer can not read yet.
     pub unstable_offsets: u64,
     /// Since when the oldest of these transactions has held the writer up, in ms since 1970.
@@ -155,7 +153,7 @@ impl TableStatus {
         findings
     }
 
-    /// The rows that it lacks, or may have wrong.
+    /// The rows that it lacks.
     fn doubts(&self, table: &str, now_ms: i64) -> Vec<Finding> {
         let age_ms = |at_ms: Option<i64>| Some(now_ms.saturating_sub(at_ms?));
         let is_recent = |at_ms| age_ms(at_ms).is_some_and(|it| it < RECENT_MS);
@@ -168,13 +166,6 @@ impl TableStatus {
                     self.missed_offsets
                 ),
                 "Raise the topic's retention, or chronik.retention.hold.bytes and .ms. The table's property chronik.offsets lists the gaps.",
-            ));
-        }
-        if is_recent(self.moved_at_ms) {
-            findings.push(Finding::warning(
-                CHECK,
-                format!("{table} has met keys in two partitions {} times, so their rows may have older values", self.moved_keys),
-                "Timestamps have decided which record was newer. Keep each key in one partition, and produce the current values again if in doubt.",
             ));
         }
         if let Some(age_ms) =

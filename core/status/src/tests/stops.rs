@@ -75,7 +75,6 @@ const CLUSTER: &[Row<World>] = &[
     (|it| table(it).complete_at_ms = -HOUR_MS, Warning, "tables", "60m behind, by 3 offsets", "table status"),
     (|it| table(it).complete_at_ms = -13 * HOUR_MS, Warning, "tables", "half of the topic's retention", "Raise retention.ms"),
     (|it| table(it).missed_at_ms = Some(0), Warning, "tables", "deleted before it had read them", "retention"),
-    (|it| table(it).moved_at_ms = Some(0), Warning, "tables", "keys in two partitions", "one partition"),
     (|it| table(it).unstable_since_ms = Some(-HOUR_MS), Warning, "tables", "has been open for 60m", "transaction list"),
     (|it| (table(it).is_unshared, table(it).trouble) = (true, Some(trouble(false))), Warning, "tables", "why", "how"),
 ];

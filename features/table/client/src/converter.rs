@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use chronik_client::Client;
 use chronik_model::batch::RecordView;
 use chronik_table::iceberg::{Field, Partition};
-use chronik_table::{KeyChange, Partitioner, Rows, Shredded, Shredder, TableResult};
+use chronik_table::{Gate, Partitioner, Rows, Shredded, Shredder, TableResult};
 
 use crate::Schemas;
 use crate::parquet::{FileSchema, FileWriter, ParquetFile};
@@ -21,7 +21,7 @@ const ROW_BYTES: usize = 32 << 20;
 const MIN_COLUMN_BYTES: usize = 2 << 10;
 
 /// Takes each file that is finished.
-type Sink<'a> = &'a mut dyn FnMut(Finished) -> TableResult<()>;
+pub(crate) type Sink<'a> = &'a mut dyn FnMut(Finished) -> TableResult<()>;
 
 /// Converts the records of one topic. The rows of one partition keep their order, also from file to file.
 #[derive(Debug)]
@@ -92,16 +92,16 @@ impl Converter {
     /// Adds a record. `client` reaches the registry.
     ///
     /// # Errors
-    /// If the record's schema can not be had, nothing has changed. After any other error, rows are lost.
+    /// If the record's schema can not be had, or the record is in doubt, it has added no row. After any other error, rows are lost.
     pub fn push(
         &mut self,
         client: &mut Client,
-        partition: i32,
         record: &RecordView<'_>,
+        gate: Gate<'_>,
         sink: Sink<'_>,
     ) -> TableResult<Shredded> {
         let (shredder, files) = (&mut self.shredder, &mut self.files);
-        let content = self.schemas.content(client, shredder, record)?;
+        let content = self.schemas.content(client, shredder, record, gate)?;
         if files.layout != shredder.layout() {
             files.finish(sink)?;
             (files.layout, files.schema) =
@@ -113,7 +113,8 @@ impl Converter {
         }
         let unsorted = &mut files.unsorted;
         let early = (self.partitioner.needs_row())
-            .then(|| shredder.shred(partition, record, &content, unsorted));
+            .then(|| shredder.shred(record, &content, gate, unsorted))
+            .transpose()?;
         let place = self.partitioner.partition(record.timestamp, unsorted);
         let rows = match files.rows.get_mut(place) {
             Some(rows) => rows,
@@ -123,12 +124,12 @@ impl Converter {
         };
         files.row_bytes -= rows.bytes();
         rows.append(unsorted);
-        let shredded = early.unwrap_or_else(|| shredder.shred(partition, record, &content, rows));
+        let shredded = early.map_or_else(|| shredder.shred(record, &content, gate, rows), Ok);
         files.row_bytes += rows.bytes();
         if files.row_bytes >= files.most_row_bytes.max(rows.width() * MIN_COLUMN_BYTES) {
             files.spill(sink)?;
         }
-        Ok(shredded)
+        shredded
     }
 
     /// Hands out all rows so far.
@@ -150,15 +151,6 @@ impl Converter {
     /// Whether a column was renamed since the last call, so that earlier files have it under another name.
     pub const fn take_renamed(&mut self) -> bool {
         std::mem::replace(&mut self.has_renamed, false)
-    }
-
-    /// See [`Shredder::skip_truncation`].
-    pub(crate) fn skip_truncation(&mut self, timestamp_ms: i64) {
-        self.shredder.skip_truncation(timestamp_ms);
-    }
-
-    pub(crate) fn note_keys(&mut self, change: KeyChange) {
-        self.shredder.note_keys(change);
     }
 
     /// Prepares for newly fetched records, whose rows may take so much memory.

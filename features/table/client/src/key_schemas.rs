@@ -6,18 +6,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use chronik_client::{Client, ClientError};
-use chronik_model::TopicName;
+use chronik_model::{IntoBTree, TopicName};
 use chronik_registry_client::{Decode, Decoder, Part, Registry};
 use chronik_schema::{Framed, SchemaId};
 use chronik_search::{Known, Naming};
-use chronik_table::{KeyChange, KeyType, TableError, TableResult};
+use chronik_table::{Cause, Gate, KeyType, TableError, TableResult};
 
 /// With more schemas, or more bytes in their texts, all are forgotten.
 const MAX_SCHEMAS: usize = 256;
 const MAX_TEXT_BYTES: usize = 2 << 20;
 /// Further ones are not kept.
 const MAX_MISSED: usize = 4_096;
-const MAX_CHANGES: usize = 256;
+/// Of one key.
+const MAX_REASONS: usize = 256;
 /// Numbers of type long look as if they named a schema. Their topic asks only so often whether it has got one.
 const MISS_TIME: Duration = Duration::from_secs(1);
 
@@ -35,19 +36,12 @@ pub(crate) struct KeySchemas {
     known: BTreeMap<SchemaId, Option<Learned>>,
     /// The ids of keys that were compared as bytes for lack of their schemas.
     missed: BTreeSet<SchemaId>,
-    /// Those that the table has not been told yet.
-    changes: BTreeSet<KeyChange>,
     /// Those of all keys so far.
-    types: BTreeSet<KeyType>,
+    types: Vec<KeyType>,
     identity: Vec<u8>,
 }
 
 impl KeySchemas {
-    /// A change that the table has not been told yet.
-    pub(crate) fn next_change(&mut self) -> Option<KeyChange> {
-        self.changes.pop_first()
-    }
-
     pub(crate) fn new(registry: &Registry, topic: &TopicName) -> Self {
         Self {
             registry: registry.clone(),
@@ -56,8 +50,7 @@ impl KeySchemas {
             decodes: [None; 2],
             known: BTreeMap::new(),
             missed: BTreeSet::new(),
-            changes: BTreeSet::new(),
-            types: BTreeSet::new(),
+            types: Vec::new(),
             identity: Vec::new(),
         }
     }
@@ -67,12 +60,12 @@ impl KeySchemas {
         self.known.retain(|_, it| it.is_some());
     }
 
-    /// `None` if the bytes stand for themselves. Unless it `may_change`, a key fails that can not be compared with earlier ones.
+    /// `None` if the bytes stand for themselves. A key that the table has already needs no `gate`.
     pub(crate) fn identity(
         &mut self,
         client: &mut Client,
         key: &[u8],
-        may_change: bool,
+        gate: Option<Gate<'_>>,
     ) -> TableResult<Option<&[u8]>> {
         let Some(framed) = Framed::find(None, key).filter(|it| it.id() != SchemaId::Id(0)) else {
             return Ok(None);
@@ -81,36 +74,43 @@ impl KeySchemas {
             return Ok(None);
         }
         self.fetch(client, framed.id())?;
+        if self.decode(framed, gate)? {
+            return Ok(Some(&self.identity));
+        }
+        if let Some(gate) = gate.filter(|_| !self.types.is_empty()) {
+            let reason = "a key can not be decoded, so it may miss its row";
+            gate.pass(Cause::Rejected, vec![reason.to_owned()])?;
+        }
+        Ok(None)
+    }
+
+    /// Returns whether the key has a schema that it fits. Then [`Self::identity`] has been renewed.
+    fn decode(&mut self, framed: Framed<'_>, gate: Option<Gate<'_>>) -> TableResult<bool> {
         let Some(Some((known, types))) = self.known.get_mut(&framed.id()) else {
-            return Ok(None);
+            return Ok(false);
         };
         let schema = known.picker.schema();
         let Ok(body) = framed.lenient_body(schema) else {
-            return Ok(None);
+            return Ok(false);
         };
         let Ok(root) = schema.root_of(&body.message, body.payload) else {
-            return Ok(None);
+            return Ok(false);
         };
         if let Some(kind) = types.get(&root) {
-            let identified = kind.identify(schema, &body, &mut self.identity);
-            return Ok(identified.ok().map(|()| &self.identity[..]));
+            return Ok(kind.identify(schema, &body, &mut self.identity).is_ok());
         }
         let kind = KeyType::of(schema, root, &body);
         if kind.identify(schema, &body, &mut self.identity).is_err() {
-            return Ok(None);
+            return Ok(false);
         }
-        if !may_change && !self.types.contains(&kind) {
-            self.types
-                .iter()
-                .try_for_each(|it| kind.check_follows(it))?;
-        }
-        if self.types.insert(kind.clone()) {
-            let changes = self.types.iter().filter_map(|it| kind.change_from(it));
-            let room = MAX_CHANGES - self.changes.len();
-            self.changes.extend(changes.take(room));
+        if !self.types.contains(&kind) {
+            let reasons = self.types.iter().filter_map(|it| kind.doubt_after(it));
+            let reasons: BTreeSet<_> = reasons.take(MAX_REASONS).into_btree();
+            gate.map_or(Ok(()), |it| it.pass(Cause::Keys, Vec::from_iter(reasons)))?;
+            self.types.push(kind.clone());
         }
         types.insert(root, kind);
-        Ok(Some(&self.identity))
+        Ok(true)
     }
 
     /// Many longs are the same message of Protobuf, which skips unknown fields. So a key that `may_be_long` needs the

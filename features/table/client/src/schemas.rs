@@ -4,6 +4,7 @@
 //! the records that were fetched before it was given.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
 use chronik_client::{Client, ClientError};
 use chronik_model::TopicName;
@@ -13,7 +14,7 @@ use chronik_registry_client::{Decode, Decoder, Part, Registry};
 use chronik_schema::framing::Body;
 use chronik_schema::{Format, Framed, Ignore, Leaf, SchemaId, ValueType};
 use chronik_search::{Known, Naming};
-use chronik_table::{Content, Reading, Shredder, TableError, TableResult};
+use chronik_table::{Content, Gate, Reading, Shredder, TableError, TableResult};
 
 /// With more schemas, or more bytes in their texts, all are forgotten.
 const MAX_SCHEMAS: usize = 256;
@@ -75,17 +76,19 @@ impl Schemas {
         client: &mut Client,
         shredder: &mut Shredder,
         record: &RecordView<'a>,
+        gate: Gate<'_>,
     ) -> TableResult<Content<'a>> {
         let Some(value) = record.value else {
             return Ok(Content::Tombstone);
         };
         let content = match (self.framing(client, record)?, self.format) {
-            (Some(framed), _) => self.schema(client, framed.id())?.and_then(|it| {
-                let body = framed
-                    .lenient_body(it.known.picker.schema())
-                    .map_err(|it| it.to_string())?;
-                it.content(shredder, body)
-            }),
+            (Some(framed), _) => match self.schema(client, framed.id())? {
+                Ok(it) => match framed.lenient_body(it.known.picker.schema()) {
+                    Ok(body) => it.content(shredder, body, gate)?,
+                    Err(why) => Err(why.to_string()),
+                },
+                Err(why) => Err(why),
+            },
             (None, TableFormat::Json) => {
                 let (id, body) = (
                     self.latest(client)?,
@@ -94,18 +97,20 @@ impl Schemas {
                         payload: value,
                     },
                 );
-                self.schema(client, id)?
-                    .and_then(|it| it.content(shredder, body))
+                match self.schema(client, id)? {
+                    Ok(it) => it.content(shredder, body, gate)?,
+                    Err(why) => Err(why),
+                }
             }
             (None, TableFormat::Text) => match str::from_utf8(value) {
-                Ok(text) => self.plain(shredder, ValueType::Text, Leaf::Text(text)),
+                Ok(text) => self.plain(shredder, ValueType::Text, Leaf::Text(text), gate)?,
                 Err(_) => Err("the value is not UTF-8".to_owned()),
             },
             (None, TableFormat::Binary) if self.expects_schemas(client) => {
                 Err("the value names no schema".to_owned())
             }
             (None, TableFormat::Binary) => {
-                self.plain(shredder, ValueType::Bytes, Leaf::Bytes(value))
+                self.plain(shredder, ValueType::Bytes, Leaf::Bytes(value), gate)?
             }
         };
         Ok(content.unwrap_or_else(Content::Unreadable))
@@ -207,38 +212,46 @@ impl Schemas {
         shredder: &mut Shredder,
         kind: ValueType,
         leaf: Leaf<'a>,
-    ) -> Result<Content<'a>, String> {
-        let reading = self.plain.get_or_insert_with(|| shredder.learn(kind, 0));
-        Ok(Content::Plain(reading.as_ref()?, leaf))
+        gate: Gate<'_>,
+    ) -> TableResult<Result<Content<'a>, String>> {
+        if self.plain.is_none() {
+            self.plain = Some(shredder.learn(kind, 0, gate)?);
+        }
+        let reading = self.plain.as_ref().expect("it was learned").as_ref();
+        Ok(reading
+            .map(|it| Content::Plain(it, leaf))
+            .map_err(String::clone))
     }
 }
 
 impl Learned {
+    /// The inner error says why the record is rejected.
     fn content<'a>(
         &'a mut self,
         shredder: &mut Shredder,
         body: Body<'a>,
-    ) -> Result<Content<'a>, String> {
+        gate: Gate<'_>,
+    ) -> TableResult<Result<Content<'a>, String>> {
         let schema = self.known.picker.schema();
-        let root = schema
-            .root_of(&body.message, body.payload)
-            .map_err(|it| it.to_string())?;
-        if !self.readings.contains_key(&root) {
-            // Columns stay for good, so bytes that only happen to name a schema must not bring any.
-            schema
-                .walk(
-                    &body.message,
-                    body.payload,
-                    &mut schema.budget(body.payload),
-                    &mut Ignore,
-                )
-                .map_err(|it| it.to_string())?;
-        }
-        let reading = self
-            .readings
-            .entry(root)
-            .or_insert_with(|| shredder.learn(schema.value_type(root), self.number));
-        Ok(Content::Encoded(reading.as_ref()?, schema, body))
+        let root = match schema.root_of(&body.message, body.payload) {
+            Ok(root) => root,
+            Err(why) => return Ok(Err(why.to_string())),
+        };
+        let reading = match self.readings.entry(root) {
+            Entry::Occupied(it) => it.into_mut(),
+            Entry::Vacant(it) => {
+                // Columns stay for good, so bytes that only happen to name a schema must not bring any.
+                let budget = &mut schema.budget(body.payload);
+                if let Err(why) = schema.walk(&body.message, body.payload, budget, &mut Ignore) {
+                    return Ok(Err(why.to_string()));
+                }
+                it.insert(shredder.learn(schema.value_type(root), self.number, gate)?)
+            }
+        };
+        Ok(match reading {
+            Ok(it) => Ok(Content::Encoded(it, schema, body)),
+            Err(why) => Err(why.clone()),
+        })
     }
 }
 

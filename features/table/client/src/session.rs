@@ -8,12 +8,12 @@ use chronik_model::batch::RecordView;
 use chronik_status::TableStatus;
 use chronik_table::iceberg::DataFile;
 use chronik_table::{
-    Change, Cleanup, Found, Offsets, Partitioner, Progress, Shredded, Storage, TARGET_FILE_BYTES,
-    Table, TableError, TableResult,
+    Change, Cleanup, Doubt, Offsets, Partitioner, Progress, Rounds, Shredded, Storage,
+    TARGET_FILE_BYTES, Table, TableError, TableResult,
 };
 
-use crate::key_schemas::KeySchemas;
 use crate::memory::Share;
+use crate::recall::recall;
 use crate::source::Consumer;
 use crate::stored::Stored;
 use crate::upserts::Upserts;
@@ -36,6 +36,9 @@ pub(crate) struct Session<'a> {
     /// The table's, with what was read since the last commit.
     progress: Progress,
     target: Target<'a>,
+    rounds: Rounds,
+    /// Whether the last step has put off a commit.
+    has_put_off: bool,
     remembered: Remembered,
     /// A commit whose files are stored, and which may or may not have been made. Nothing else happens until that is known.
     pending: Option<Pending>,
@@ -112,12 +115,14 @@ impl<'a> Session<'a> {
             warehouse.memory().share(settings.is_upsert),
         );
         let mut upserts = settings.is_upsert.then(|| {
-            let schemas = KeySchemas::new(&writer.registry, &writer.topic);
-            Upserts::new(warehouse, schemas, shredder.key_columns(), share.keys())
+            let (spool, seed) = (warehouse.spool(), warehouse.random());
+            Upserts::new(&writer.registry, &writer.topic, &shredder, spool, seed)
         });
         let stored = Stored::of(warehouse, &table, upserts.as_ref());
         if let Some(upserts) = &mut upserts {
+            upserts.fit(share.keys())?;
             upserts.load(source.client(), stored, shredder.offset_column())?;
+            recall(&mut source, upserts, table.progress(), fetch_bytes(&share))?;
         }
         let schemas = Schemas::new(&writer.registry, &writer.topic, settings.format);
         let spec = settings.partition_spec.as_deref();
@@ -125,6 +130,8 @@ impl<'a> Session<'a> {
         let converter = Converter::new(schemas, shredder, partitioner, warehouse.spool());
         Ok(Self {
             source,
+            rounds: Rounds::new(table.progress()),
+            has_put_off: false,
             progress: Progress {
                 // The other engine may have undone it.
                 is_rolled_back: false,
@@ -159,10 +166,7 @@ impl<'a> Session<'a> {
         self.is_intact = false;
         self.end_commit()?;
         let (began_ms, before) = (now_ms(), self.progress.partitions.clone());
-        let fetch_bytes = (self.target.share.row_bytes() / 4).min(MAX_FETCH_BYTES);
-        let trouble = self
-            .source
-            .poll(&mut self.progress, fetch_bytes, &mut self.target)?;
+        let trouble = self.read()?;
         status.lag_offsets = self.source.lag(self.target.table.progress());
         (status.unstable_offsets, status.unstable_since_ms) = self.source.unstable();
         let is_at_end = self.source.is_at_end(&self.progress);
@@ -170,15 +174,9 @@ impl<'a> Session<'a> {
         if is_complete {
             self.progress.complete_at_ms = began_ms;
         }
-        if let Some(upserts) = &mut self.target.upserts {
-            upserts.fit(self.target.share.keys())?;
-            if is_complete {
-                upserts.keys.end_round();
-            }
-        }
         let has_more = !is_at_end && self.progress.partitions != before;
 
-        if !self.is_settled() && self.is_due(has_more) {
+        if self.commits_now(has_more) {
             self.committed_at = Instant::now();
             self.has_caught_up |= !has_more;
             let change = self.target.store(&mut self.progress)?;
@@ -212,7 +210,7 @@ impl<'a> Session<'a> {
             status.lag_offsets = self.source.lag(&self.progress);
             status.complete_at_ms = self.progress.complete_at_ms;
         }
-        let pause = match has_more || (is_settled && self.needs_upkeep) {
+        let pause = match has_more || self.has_put_off || (is_settled && self.needs_upkeep) {
             true => Duration::ZERO,
             false if trouble.is_some() => MAX_PAUSE,
             false => (self.lag / 4).clamp(MIN_PAUSE, MAX_PAUSE),
@@ -270,6 +268,43 @@ impl<'a> Session<'a> {
     fn is_flushed_by(&self, progress: &Progress) -> bool {
         let has = |(index, end): (&i32, &i64)| progress.position(*index).offset >= *end;
         self.flush.as_ref().is_some_and(|it| it.iter().all(has))
+    }
+
+    /// Polls once. Returns why a partition has to wait, if one does.
+    fn read(&mut self) -> TableResult<Option<TableError>> {
+        let bytes = fetch_bytes(&self.target.share);
+        let polled = (self.source).poll(&mut self.progress, bytes, &mut self.target);
+        if let Some(upserts) = &mut self.target.upserts {
+            upserts.fit(self.target.share.keys())?;
+            let ends = self.source.polled_ends();
+            if self.rounds.follow(&mut self.progress, ends) {
+                upserts.keys.end_round();
+            }
+        }
+        if let Err(TableError::Doubt(doubt)) = &polled {
+            self.stop_before(doubt)?;
+        } else if polled == Ok(None) && self.source.was_answered() {
+            self.progress.doubt = None;
+        }
+        polled
+    }
+
+    /// Commits the records so far with the doubt, where `table accept` and the next writer find it.
+    fn stop_before(&mut self, doubt: &Doubt) -> TableResult<()> {
+        self.progress.doubt = Some(doubt.clone());
+        if self.is_settled() && self.target.table.progress().doubt == self.progress.doubt {
+            return Ok(());
+        }
+        let change = self.target.store(&mut self.progress)?;
+        self.commit(change, false)
+    }
+
+    /// At the end of the topic, one more poll may show that the last records are in order. The commit waits for that.
+    fn commits_now(&mut self, has_more: bool) -> bool {
+        let is_due = !self.is_settled() && self.is_due(has_more);
+        let may_wait = !has_more && !self.has_put_off && !self.progress.is_stale;
+        self.has_put_off = is_due && may_wait && !self.progress.unordered.is_empty();
+        is_due && !self.has_put_off
     }
 
     fn commit(&mut self, change: Change<'static>, is_merge: bool) -> TableResult<()> {
@@ -425,12 +460,20 @@ impl Target<'_> {
         let added = &mut self.added;
         self.converter
             .finish(&mut |file| stored.put(file).map(|it| added.push(it)))?;
-        if let Some(Upserts { keys, .. }) = &mut self.upserts {
+        if let Some(Upserts {
+            keys, moved_keys, ..
+        }) = &mut self.upserts
+        {
             added
                 .iter()
                 .for_each(|it| keys.add_file(&it.file_path, it.record_count));
             added.extend(stored.put_deletes(&mut keys.replaced())?);
             keys.committed();
+            if *moved_keys > 0 {
+                let count = progress.moved_keys.map_or(0, |it| it.0);
+                progress.moved_keys =
+                    Some((count.saturating_add(std::mem::take(moved_keys)), now_ms()));
+            }
         }
         progress.rejected_records += std::mem::take(&mut self.rejected_records);
         progress.forget_passed_ends();
@@ -466,52 +509,31 @@ impl Consumer for Target<'_> {
         self.upserts.as_ref().is_some_and(|it| it.keys.has_rows())
     }
 
+    /// The record in doubt comes first, so that each writer stops for the same reason.
+    fn wants(&self, partition: i32, progress: &Progress) -> bool {
+        (progress.doubt.as_ref()).is_none_or(|it| it.partition == partition)
+    }
+
     fn take(
         &mut self,
         client: &mut Client,
         partition: i32,
         record: &RecordView<'_>,
-        progress: &mut Progress,
+        progress: &Progress,
     ) -> TableResult<()> {
-        let found = match &mut self.upserts {
-            Some(it) => it.find(
-                client,
-                partition,
-                record,
-                progress.accepts(partition, record.offset.0),
-            )?,
-            None => None,
-        };
-        while let Some(change) = self
-            .upserts
-            .as_mut()
-            .and_then(|it| it.schemas.next_change())
-        {
-            self.converter.note_keys(change);
-        }
-        if found.is_some_and(Found::has_moved) {
-            let count = progress.moved_keys.map_or(0, |it| it.0);
-            progress.moved_keys = Some((count.saturating_add(1), now_ms()));
-        }
-        if found.is_some_and(Found::is_superseded) {
-            return Ok(());
-        }
+        let gate = progress.accepted.at(partition, record.offset.0);
         let stored = Stored::of(self.warehouse, &self.table, self.upserts.as_ref());
         let sink = &mut |file| stored.put(file).map(|it| self.added.push(it));
-        let shredded = self.converter.push(client, partition, record, sink)?;
+        let (converter, partitions) = (&mut self.converter, progress.partitions.len());
+        let shredded = match &mut self.upserts {
+            Some(it) => it.push(client, converter, (record, gate), partitions, sink)?,
+            None => converter.push(client, record, gate, sink)?,
+        };
         self.rejected_records += u64::from(shredded == Shredded::Rejected);
-        match (self.upserts.as_mut().map(|it| &mut it.keys), shredded) {
-            (Some(keys), Shredded::Deletion) => {
-                keys.delete(found.expect("a record without a key is rejected"))
-            }
-            (Some(keys), Shredded::Row | Shredded::Rejected) => keys.upsert(found),
-            (Some(keys), Shredded::Truncation) if progress.partitions.len() == 1 => {
-                keys.delete_all()
-            }
-            // Nothing says which records of the other partitions came before it.
-            (Some(_), Shredded::Truncation) => self.converter.skip_truncation(record.timestamp),
-            (Some(_), Shredded::Message) | (None, _) => {}
-        }
         Ok(())
     }
+}
+
+fn fetch_bytes(share: &Share<'_>) -> usize {
+    (share.row_bytes() / 4).min(MAX_FETCH_BYTES)
 }

@@ -9,7 +9,7 @@ use chronik_client::{
 };
 use chronik_model::batch::{BatchView, RecordView, batches, each_record};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_table::{Offsets, Origin, Position, Progress, TableError, TableResult, Tombstones};
 
 /// After so long, leaders and partitions are asked for again.
@@ -52,13 +52,16 @@ pub(crate) trait Consumer {
     /// Whether it has rows that a gap can leave stale.
     fn has_rows(&self) -> bool;
 
-    /// After an error the record comes again. `progress` says which offsets an operator has accepted, and takes counts.
+    /// Whether it wants records of this partition now.
+    fn wants(&self, partition: i32, progress: &Progress) -> bool;
+
+    /// After an error the record comes again.
     fn take(
         &mut self,
         client: &mut Client,
         partition: i32,
         record: &RecordView<'_>,
-        progress: &mut Progress,
+        progress: &Progress,
     ) -> TableResult<()>;
 }
 
@@ -173,8 +176,11 @@ impl<'a> Source<'a> {
         };
         note(self.refresh())?;
         self.answered = 0;
+        for it in &self.topic.partitions {
+            progress.partitions.entry(it.index.0).or_default();
+        }
         let most_bytes = i32::try_from(most_bytes).unwrap_or(i32::MAX);
-        for (leader, positions) in self.positions(progress, most_bytes) {
+        for (leader, positions) in self.positions(progress, most_bytes, consumer) {
             let answers = self.fetch(leader, &positions, most_bytes);
             let answers = answers.or_else(|error| note(Err(error)).map(|()| Vec::new()))?;
             consumer.fetched();
@@ -220,6 +226,21 @@ impl<'a> Source<'a> {
         self.answered == self.topic.partitions.len() && self.lag(progress) == 0
     }
 
+    /// Whether the last poll has learned the end of any partition.
+    pub(crate) const fn was_answered(&self) -> bool {
+        self.answered > 0
+    }
+
+    /// The high watermarks, if the last poll has learned them all.
+    pub(crate) fn polled_ends(&self) -> Option<Offsets> {
+        let end = |(index, stable): (&i32, &i64)| {
+            let hidden = self.unstable.get(index).map_or(0, |it| it.0);
+            (*index, stable.saturating_add_unsigned(hidden))
+        };
+        (self.answered == self.topic.partitions.len())
+            .then(|| self.stable_ends.iter().map(end).into_btree())
+    }
+
     fn refresh(&mut self) -> TableResult<()> {
         if self.metadata_at.elapsed() < METADATA_TIME {
             return Ok(());
@@ -241,9 +262,11 @@ impl<'a> Source<'a> {
         &mut self,
         progress: &Progress,
         most_bytes: i32,
+        consumer: &dyn Consumer,
     ) -> BTreeMap<Option<NodeId>, Vec<FetchPosition>> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
-        for it in &self.topic.partitions {
+        let partitions = self.topic.partitions.iter();
+        for it in partitions.filter(|it| consumer.wants(it.index.0, progress)) {
             let offset = Offset(progress.position(it.index.0).offset);
             let position =
                 FetchPosition::new((self.topic.name.clone(), it.index), offset, most_bytes);
@@ -306,7 +329,6 @@ impl<'a> Source<'a> {
             Err(code) => return Err(refused(index, code)),
         };
         self.note_ends(index.0, last_stable.0, end.0);
-        progress.partitions.entry(index.0).or_default();
         for (number, batch) in batches(&records).enumerate() {
             let mut position = progress.position(index.0);
             let batch = batch.map_err(|why| bad_batch(index, position.offset + 1, why))?;

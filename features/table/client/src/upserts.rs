@@ -2,49 +2,115 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufWriter, Write};
+use std::path::Path;
 
 use chronik_client::Client;
-use chronik_model::IntoBTree;
 use chronik_model::batch::RecordView;
+use chronik_model::{IntoBTree, TopicName, calendar};
 use chronik_objects::Spooled;
+use chronik_registry_client::Registry;
 use chronik_table::iceberg::DataFile;
-use chronik_table::{Found, Keys, RowSet, Run, Storage, TableError, TableResult};
+use chronik_table::{
+    Cause, Found, Gate, Keys, RowSet, Run, Shredded, Shredder, Storage, TableError, TableResult,
+};
 
-use crate::Warehouse;
+use crate::converter::Sink;
 use crate::key_schemas::KeySchemas;
-use crate::parquet::FileReader;
+use crate::parquet::{FileReader, position_deletes};
 use crate::stored::Stored;
 use crate::warehouse::spooling;
+use crate::{Converter, ParquetFile};
 
 const SPILL_BUFFER_BYTES: usize = 256 << 10;
+/// Unless somebody sets another limit.
+const ROOM_KEYS: usize = 1 << 20;
 
-pub(crate) struct Upserts<'a> {
-    pub keys: Keys,
-    pub schemas: KeySchemas,
-    /// See [`chronik_table::Shredder::key_columns`].
-    pub columns: [i32; 3],
-    pub warehouse: &'a Warehouse,
+/// Which row each key has, and so which rows a record replaces.
+#[derive(Debug)]
+pub struct Upserts<'a> {
+    pub(crate) keys: Keys,
+    pub(crate) schemas: KeySchemas,
+    /// See [`Shredder::key_columns`].
+    pub(crate) columns: [i32; 3],
+    /// How often a key was in another partition than before.
+    pub(crate) moved_keys: u64,
+    spool: &'a Path,
     /// How many keys may stay in memory.
-    pub room: usize,
+    room: usize,
     /// The column of the offsets, while they are read in place of the timestamps.
-    pub offsets: Option<i32>,
+    offsets: Option<i32>,
 }
 
 impl<'a> Upserts<'a> {
-    pub(crate) fn new(
-        warehouse: &'a Warehouse,
-        schemas: KeySchemas,
-        columns: [i32; 3],
-        room: usize,
+    /// Without rows. Keys spill to the disk of `spool`, and `seed` is for their hashes.
+    #[must_use]
+    pub fn new(
+        registry: &Registry,
+        topic: &TopicName,
+        shredder: &Shredder,
+        spool: &'a Path,
+        seed: u64,
     ) -> Self {
         Self {
-            keys: Keys::new(warehouse.random()),
-            schemas,
-            columns,
-            warehouse,
-            room,
+            keys: Keys::new(seed),
+            schemas: KeySchemas::new(registry, topic),
+            columns: shredder.key_columns(),
+            moved_keys: 0,
+            spool,
+            room: ROOM_KEYS,
             offsets: None,
         }
+    }
+
+    /// Gives `converter` a record of a topic with so many `partitions`, and replaces or deletes the row of its key.
+    ///
+    /// # Errors
+    /// Those of [`Converter::push`].
+    pub fn push(
+        &mut self,
+        client: &mut Client,
+        converter: &mut Converter,
+        (record, gate): (&RecordView<'_>, Gate<'_>),
+        partitions: usize,
+        sink: Sink<'_>,
+    ) -> TableResult<Shredded> {
+        let found = self.find(client, gate.partition(), record, Some(gate))?;
+        if found.is_some_and(Found::is_unordered) {
+            let reason = "a key has records in two partitions, and either may be the newer";
+            gate.pass(Cause::Order, vec![reason.to_owned()])?;
+        }
+        let shredded = match found.is_some_and(Found::is_superseded) {
+            true => Shredded::Nothing,
+            false => converter.push(client, record, gate, sink)?,
+        };
+        self.moved_keys += u64::from(found.is_some_and(Found::has_moved));
+        match shredded {
+            Shredded::Deletion => {
+                (self.keys).delete(found.expect("a record without a key is rejected"))
+            }
+            Shredded::Row | Shredded::Rejected => self.keys.upsert(found),
+            Shredded::Truncation if partitions == 1 => self.keys.delete_all(),
+            Shredded::Truncation => {
+                let at = calendar::format(record.timestamp);
+                let reason = format!(
+                    "the TRUNCATE at {at} has no order with the records of other partitions"
+                );
+                gate.pass(Cause::Truncation, vec![reason])?;
+            }
+            Shredded::Nothing => {}
+        }
+        Ok(shredded)
+    }
+
+    /// A position delete file for the replaced rows, unless there is none. `files` have all rows, each with its name and count.
+    ///
+    /// # Errors
+    /// The local disk has failed.
+    pub fn replaced_in(&mut self, files: &[(String, u64)]) -> TableResult<Option<ParquetFile>> {
+        for (name, rows) in files {
+            self.keys.add_file(name, *rows);
+        }
+        position_deletes(&mut self.keys.replaced(), self.spool).map_err(spooling)
     }
 
     /// Reads where the table has the row of each key. `offsets` is the id of that column.
@@ -59,7 +125,7 @@ impl<'a> Upserts<'a> {
             return Ok(());
         }
         // Only doubled rows need offsets: they choose within each partition, and then timestamps among the partitions.
-        (self.keys, self.offsets) = (Keys::new(self.warehouse.random()), Some(offsets));
+        (self.keys, self.offsets) = (Keys::new(stored.warehouse.random()), Some(offsets));
         self.read(client, stored)?;
         self.keys.rewind();
         self.offsets = None;
@@ -79,7 +145,8 @@ impl<'a> Upserts<'a> {
             .map(|it| (it.file_path.as_bytes(), RowSet::default()))
             .into_btree();
         for file in stored.table.files().filter(|it| !it.is_data()) {
-            self.warehouse
+            stored
+                .warehouse
                 .each_delete(file, &mut |location, position| {
                     if let Some(all) = deleted.get_mut(location) {
                         all.insert(position);
@@ -137,22 +204,19 @@ impl<'a> Upserts<'a> {
         Ok(())
     }
 
-    /// Looks up the key of a new record. See [`KeySchemas::identity`] for `may_change`.
+    /// Looks up the key of a record. One that the table has already needs no `gate`.
     pub(crate) fn find(
         &mut self,
         client: &mut Client,
         partition: i32,
         record: &RecordView<'_>,
-        may_change: bool,
+        gate: Option<Gate<'_>>,
     ) -> TableResult<Option<Found>> {
         let Some(key) = record.key else {
             return Ok(None);
         };
         self.fit(self.room)?;
-        let identity = self
-            .schemas
-            .identity(client, key, may_change)?
-            .unwrap_or(key);
+        let identity = self.schemas.identity(client, key, gate)?.unwrap_or(key);
         Ok(Some(self.keys.find(self.keys.key(
             identity,
             partition,
@@ -164,7 +228,7 @@ impl<'a> Upserts<'a> {
     pub(crate) fn fit(&mut self, room: usize) -> TableResult<()> {
         self.room = room;
         self.keys.spill_above(room, &|records| {
-            spill(self.warehouse, records).map_err(spooling)
+            spill(self.spool, records).map_err(spooling)
         })
     }
 
@@ -175,13 +239,14 @@ impl<'a> Upserts<'a> {
         (partition, order): (i32, i64),
         may_be_doubled: bool,
     ) -> TableResult<()> {
-        let identity = self.schemas.identity(client, bytes, true)?;
+        let identity = self.schemas.identity(client, bytes, None)?;
         let key = self.keys.key(
             identity.unwrap_or(bytes),
             partition,
             order.div_euclid(1_000),
         );
-        match identity.filter(|_| may_be_doubled) {
+        match identity {
+            _ if !may_be_doubled => self.keys.restore_moved(key),
             Some(it) if self.offsets.is_some() => self.keys.restore_by_offset(it, partition, order),
             Some(_) => self.keys.restore_newest(key),
             None => self.keys.restore(Some(key), false),
@@ -190,11 +255,8 @@ impl<'a> Upserts<'a> {
     }
 }
 
-fn spill(
-    warehouse: &Warehouse,
-    records: &mut dyn Iterator<Item = [u8; 40]>,
-) -> std::io::Result<Run> {
-    let mut file = BufWriter::with_capacity(SPILL_BUFFER_BYTES, Spooled::new(warehouse.spool())?);
+fn spill(spool: &Path, records: &mut dyn Iterator<Item = [u8; 40]>) -> std::io::Result<Run> {
+    let mut file = BufWriter::with_capacity(SPILL_BUFFER_BYTES, Spooled::new(spool)?);
     for record in records {
         file.write_all(&record)?;
     }

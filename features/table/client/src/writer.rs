@@ -104,7 +104,6 @@ pub fn status_of(table: &Table<'_>) -> TableStatus {
         moved_keys: progress.moved_keys.map_or(0, |it| it.0),
         changes: listed.map(|it| plain(it).into_owned()).collect(),
         change_count: changes.len() as u64,
-        moved_at_ms: progress.moved_keys.map(|it| it.1),
         ..TableStatus::default()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! **Invariant**: a column has one meaning, for good. A field takes the column that is its own, if that column holds values
 //! like its own or can be widened to. Otherwise it gets a new column. A column is renamed with its field, and never removed.
-//! Whenever a query by a field's name would miss some of its values, the [`History`] says so.
+//! Columns with which a query by a field's name would miss some of its values have to be accepted first.
 
 mod history;
 mod meaning;
@@ -99,13 +99,13 @@ impl Columns {
     }
 
     /// Finds or makes the columns for the members of a record, which is of the schema with the id `schema`. It leaves the
-    /// column with the id `kept` alone, and last. After an error nothing has changed.
+    /// column with the id `kept` alone, and last. Returns the columns with these.
     pub(crate) fn bind(
-        &mut self,
+        &self,
         record: &ValueType,
         schema: i32,
         kept: Option<i32>,
-    ) -> Result<Members, String> {
+    ) -> Result<(Self, Members), String> {
         let mut next = self.clone();
         let mut fields = std::mem::take(&mut next.fields);
         let members = next.bind_struct(&mut fields, record, schema, kept);
@@ -119,8 +119,7 @@ impl Columns {
         if names.max(records) > MAX_NAME_BYTES {
             return Err("the names of the table's fields would be too long".to_owned());
         }
-        *self = Self { fields, ..next };
-        Ok(members)
+        Ok((Self { fields, ..next }, members))
     }
 
     /// Whether 0.3.0 has made a column for a field of this name, and the user has not upgraded the table since.

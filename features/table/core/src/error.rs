@@ -2,6 +2,8 @@
 
 use std::fmt::Display;
 
+use crate::Doubt;
+
 /// The result of anything that touches a table.
 pub type TableResult<T> = Result<T, TableError>;
 
@@ -55,11 +57,9 @@ pub enum TableError {
         "the topic has dropped records that it had not read, so rows may be outdated or deleted"
     )]
     Stale,
-    /// The keys of an upsert table had the first fields, and a new one has the second.
-    #[error(
-        "its keys have changed from {0} to {1}, so new records would not replace the rows of old ones"
-    )]
-    KeysChanged(String, String),
+    /// The next record would make it wrong.
+    #[error("{0}")]
+    Doubt(Doubt),
     /// The cluster has written the table at this location, and the catalog has none.
     #[error("the cluster has written it at {0}, and the catalog has no such table now")]
     Lost(String),
@@ -127,7 +127,10 @@ impl TableError {
             Self::Truncated(_) => format!("Keep their rows and go on with {resume} table`, or {rebuild}."),
             Self::OtherMode(mode) => format!("Return to the mode {mode}, or {rebuild}."),
             Self::Stale => format!("Keep these rows and go on with {resume} table`, or {rebuild}."),
-            Self::KeysChanged(..) => format!("Delete the records with the old keys, and {rebuild}. Or keep the rows of both with {resume} table`."),
+            Self::Doubt(doubt) => {
+                let (change, result) = doubt.cause.advice();
+                format!("{change} To go on, run `chronik table accept {topic}`: then {result}.")
+            }
             Self::Lost(_) => format!("Check chronik.table.url, and that all nodes share it. Register the table's last metadata file in a new catalog. If the table is gone, have it written anew from what the topic still has with `chronik table drop {topic}`."),
             Self::OtherTable(_) => format!("Check chronik.table.url, and that all nodes share it. Or go on with the table that is there, with `chronik table adopt {topic}`."),
             Self::Moved(_) => format!("Go on with it here, with `chronik table adopt {topic}`, or {rebuild}."),

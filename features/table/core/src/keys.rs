@@ -10,6 +10,7 @@
 
 mod identity;
 mod index;
+mod rounds;
 mod row_set;
 #[cfg(test)]
 mod tests;
@@ -19,9 +20,11 @@ use std::ops::Range;
 
 use twox_hash::XxHash3_128;
 
-pub use self::identity::{KeyChange, KeyType};
-use self::index::{Entry, Index, NO_ROW};
+pub(crate) use self::identity::KeyChange;
+pub use self::identity::KeyType;
+use self::index::{Entry, Index, NO_ROW, RECENT_ROUNDS};
 pub use self::index::{Run, Spill};
+pub use self::rounds::Rounds;
 pub use self::row_set::RowSet;
 use crate::TableResult;
 
@@ -38,7 +41,7 @@ pub struct Keys {
     replaced: RowSet,
     filed_rows: u64,
     rows: u64,
-    /// How often the writer has been at the end of all partitions.
+    /// See [`Rounds`].
     round: u32,
 }
 
@@ -57,6 +60,7 @@ pub struct Found {
     key: Key,
     row: u64,
     has_moved: bool,
+    is_unordered: bool,
     is_superseded: bool,
 }
 
@@ -67,7 +71,13 @@ impl Found {
         self.has_moved
     }
 
-    /// Whether that record is the newer one, so that this one is to be left out.
+    /// Whether either of the two may be the newer.
+    #[must_use]
+    pub const fn is_unordered(self) -> bool {
+        self.is_unordered
+    }
+
+    /// Whether that is so, and the other has the later timestamp.
     #[must_use]
     pub const fn is_superseded(self) -> bool {
         self.is_superseded
@@ -110,23 +120,21 @@ impl Keys {
     }
 
     /// Looks up the key of a new record.
-    ///
-    /// Partitions have no order among each other. So timestamps decide, unless all partitions were read to their ends in a
-    /// round that began after the other record was read.
     #[must_use]
     pub fn find(&self, key: Key) -> Found {
         let earlier = self.index.get(key.hash);
         let elsewhere = earlier.filter(|it| it.partition != key.partition);
+        let recent = elsewhere.filter(|it| it.is_recent(self.round));
         Found {
             key,
             row: earlier.map_or(NO_ROW, |it| it.row),
             has_moved: elsewhere.is_some(),
-            is_superseded: elsewhere
-                .is_some_and(|it| it.is_recent(self.round) && it.timestamp_ms > key.timestamp_ms),
+            is_unordered: recent.is_some(),
+            is_superseded: recent.is_some_and(|it| it.timestamp_ms > key.timestamp_ms),
         }
     }
 
-    /// The writer is at the end of all partitions.
+    /// See [`Rounds::follow`].
     pub const fn end_round(&mut self) {
         self.round = self.round.wrapping_add(1);
     }
@@ -134,13 +142,23 @@ impl Keys {
     /// The next row is new, and replaces that of its key.
     pub fn upsert(&mut self, found: Option<Found>) {
         self.replace(found.map_or(NO_ROW, |it| it.row));
-        self.restore(found.map(|it| it.key), false);
+        if let Some(found) = found {
+            self.enter(found.key, self.rows, self.round);
+        }
+        self.rows += 1;
+    }
+
+    /// The table has this record of the key already, but another partition may have an older one that was not read.
+    pub fn recall(&mut self, found: Found) {
+        if !found.is_superseded {
+            self.enter(found.key, found.row, self.round);
+        }
     }
 
     /// The key has no row any more.
     pub fn delete(&mut self, found: Found) {
         self.replace(found.row);
-        self.enter(found.key, NO_ROW);
+        self.enter(found.key, NO_ROW, self.round);
     }
 
     /// No key has a row any more.
@@ -154,17 +172,24 @@ impl Keys {
         self.index = Index::default();
     }
 
-    /// The next row is one that the table has already, or that a merge has moved.
+    /// The next row is one that the table has already. Its record is older than all unread ones, unless it is recalled.
     pub fn restore(&mut self, key: Option<Key>, is_deleted: bool) {
         if is_deleted {
             self.deleted.insert(self.rows);
         } else if let Some(key) = key {
-            self.enter(key, self.rows);
+            self.enter(key, self.rows, self.round.wrapping_sub(RECENT_ROUNDS));
         }
         self.rows += 1;
     }
 
-    /// The same for a live row whose key may have another one, from a writer that has compared bytes. The older is replaced.
+    /// The next row is one that a merge has moved.
+    pub fn restore_moved(&mut self, key: Key) {
+        let round = self.index.get(key.hash).map_or(self.round, |it| it.round);
+        self.enter(key, self.rows, round);
+        self.rows += 1;
+    }
+
+    /// Restores a live row whose key may have another one, from a writer that has compared bytes. The older is replaced.
     pub fn restore_newest(&mut self, key: Key) {
         let other = self.index.get(key.hash);
         if self.replaced.contains(self.rows)
@@ -261,12 +286,12 @@ impl Keys {
         }
     }
 
-    fn enter(&mut self, key: Key, row: u64) {
+    fn enter(&mut self, key: Key, row: u64, round: u32) {
         let entry = Entry {
             row,
             timestamp_ms: key.timestamp_ms,
             partition: key.partition,
-            round: self.round,
+            round,
         };
         self.index.insert(key.hash, entry);
     }

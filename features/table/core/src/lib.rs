@@ -5,9 +5,11 @@
 //!
 //! **Invariant**: a table has the records below its offsets, each once. Offsets and files change in one commit, and only if
 //! the table still has the offsets at which the files began. No lease, lock or clock has a part in that.
+//! No commit has a record that would make the table wrong, unless an operator has accepted that [`Doubt`].
 
 mod catalog;
 mod columns;
+mod doubt;
 mod error;
 pub mod iceberg;
 mod keys;
@@ -22,8 +24,9 @@ mod tests;
 mod upkeep;
 
 pub use catalog::{Catalog, FolderCatalog, Version, table_name};
+pub use doubt::{Accepted, Cause, Doubt, Gate};
 pub use error::{TableError, TableResult};
-pub use keys::{Found, Key, KeyChange, KeyType, Keys, RowSet, Run, Spill};
+pub use keys::{Found, Key, KeyType, Keys, Rounds, RowSet, Run, Spill};
 pub use partitions::Partitioner;
 pub use progress::{Offsets, Origin, Position, Progress, Tombstones};
 pub use rollback::Rollback;

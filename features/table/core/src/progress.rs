@@ -7,7 +7,7 @@ use chronik_model::IntoBTree;
 use serde::{Deserialize, Serialize};
 
 use crate::iceberg::Metadata;
-use crate::{TableError, TableResult};
+use crate::{Accepted, Doubt, TableError, TableResult};
 
 /// Of the properties that Chronik keeps in a table.
 const TABLE_FORMAT_VERSION: u32 = 1;
@@ -36,7 +36,7 @@ pub struct Progress {
     /// The log ends when the table met its topic, until it has passed them. What compaction has removed below is not missed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub first_ends: Offsets,
-    /// The log ends when an operator last let the table go on, until it has passed them. Nothing below stops it.
+    /// The log ends when an operator last let the table go on, until it has passed them. No gap below stops it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub accepted_ends: Offsets,
     /// A gap may have had updates or tombstones for rows of this upsert table, and no operator has accepted that.
@@ -48,6 +48,15 @@ pub struct Progress {
     /// How often a key was met in another partition than before, and when that last happened in ms since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moved_keys: Option<(u64, i64)>,
+    /// The first offsets whose records may be newer than some unread one of another partition. See [`Rounds`](crate::Rounds).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub unordered: Offsets,
+    /// The record before which a writer has stopped. The next one tries it first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub doubt: Option<Doubt>,
+    /// The earlier ones that operators have accepted.
+    #[serde(default, skip_serializing_if = "Accepted::is_empty")]
+    pub accepted: Accepted,
 }
 
 /// An offset for each partition.
@@ -102,7 +111,7 @@ impl Progress {
 
     /// Of a new table, which begins at these positions.
     #[must_use]
-    pub const fn new(
+    pub fn new(
         origin: Origin,
         upsert: bool,
         partitions: BTreeMap<i32, Position>,
@@ -122,6 +131,9 @@ impl Progress {
             is_stale: false,
             is_rolled_back: false,
             moved_keys: None,
+            unordered: BTreeMap::new(),
+            doubt: None,
+            accepted: Accepted::default(),
         }
     }
 
@@ -192,10 +204,18 @@ impl Progress {
         all.map(|(index, it)| (*index, it.offset)).into_btree()
     }
 
-    /// Whether an operator has let the table go on when the partition had this offset already.
-    #[must_use]
-    pub fn accepts(&self, partition: i32, offset: i64) -> bool {
-        (self.accepted_ends.get(&partition)).is_some_and(|end| offset < *end)
+    /// Lets a writer pass [`Self::doubt`]. `ends` are those of the logs now.
+    pub fn accept(&mut self, ends: Offsets) {
+        if let Some(doubt) = self.doubt.take() {
+            self.accepted.add(doubt, ends);
+        }
+    }
+
+    /// Forgets what it knows of single records, as their offsets may name others from now on.
+    pub fn forget_records(&mut self) {
+        self.doubt = None;
+        self.unordered.clear();
+        self.accepted.retain_ends(|_, _| false);
     }
 
     /// Goes on at a log start that has overtaken the writer, and records the gap.
@@ -239,16 +259,21 @@ impl Progress {
 
     /// Drops the ends that have no effect any more.
     pub fn forget_passed_ends(&mut self) {
+        let partitions = &self.partitions;
+        let is_ahead =
+            |index: i32, end: i64| partitions.get(&index).map_or(0, |it| it.offset) < end;
         for ends in [&mut self.first_ends, &mut self.accepted_ends] {
-            ends.retain(|index, end| self.partitions.get(index).map_or(0, |it| it.offset) < *end);
+            ends.retain(|index, end| is_ahead(*index, *end));
         }
+        self.accepted.retain_ends(is_ahead);
     }
 
     fn miss(&mut self, partition: i32, offsets: Range<i64>, has_rows: bool, now_ms: i64) {
         if offsets.is_empty() {
             return;
         }
-        self.is_stale |= self.upsert && has_rows && !self.accepts(partition, offsets.end - 1);
+        let is_accepted = (self.accepted_ends.get(&partition)).is_some_and(|it| offsets.end <= *it);
+        self.is_stale |= self.upsert && has_rows && !is_accepted;
         self.missed_offsets = self
             .missed_offsets
             .saturating_add(offsets.end.abs_diff(offsets.start));

@@ -1,11 +1,12 @@
 //! Records as rows. A record is first decoded onto a tape, and then cut into its columns.
 //!
 //! **Invariant**: a record adds a whole row or nothing. One that fails halfway is taken back, and becomes a row with its error
-//! and with the values that do fit.
+//! and with the values that do fit. In an upsert table that row would replace a sound one, so it has to be accepted first.
 
 mod buffer;
 mod envelope;
 mod levels;
+mod placeholder;
 mod tape;
 
 use std::ops::Range;
@@ -18,10 +19,10 @@ use twox_hash::XxHash3_64;
 pub use self::buffer::{Column, Rows, Values, from_twos_complement};
 use self::envelope::Envelope;
 use self::levels::RowWriter;
-use self::tape::Tape;
-use crate::KeyChange;
+pub(crate) use self::tape::Tape;
 use crate::columns::{Change, Columns, KAFKA, Mapping, Members};
 use crate::iceberg::Field;
+use crate::{Cause, Gate, TableError, TableResult};
 
 /// The column of a value that is no record.
 const VALUE: &str = "value";
@@ -69,6 +70,12 @@ enum Decoded<'a> {
     NoRow(Shredded),
 }
 
+/// Why a row was taken back.
+enum Refusal {
+    Payload(PayloadError),
+    Stop(TableError),
+}
+
 /// What a record's value is.
 #[derive(Debug)]
 pub enum Content<'a> {
@@ -93,8 +100,8 @@ pub enum Shredded {
     Deletion,
     /// No row: Debezium says that the source of an upsert table has lost all its rows.
     Truncation,
-    /// No row: a message that Debezium has found in the source's log.
-    Message,
+    /// No row: a message that Debezium has found in the source's log, or the older of two records with one key.
+    Nothing,
 }
 
 /// The partition of a record with this timestamp, in days since 1970.
@@ -106,10 +113,10 @@ pub fn day_of(timestamp_ms: i64) -> Option<i32> {
 }
 
 impl Shredder {
-    pub(crate) fn new(mut columns: Columns, upsert: bool) -> Result<Self, String> {
+    pub(crate) fn new(columns: Columns, upsert: bool) -> Result<Self, String> {
         // With a name of its own, as a value may have a field `_kafka` too.
         let own = ValueType::record(KAFKA, vec![Member::new(KAFKA, kafka_type())]);
-        let mut bound = columns.bind(&own, 0, None)?;
+        let (columns, mut bound) = columns.bind(&own, 0, None)?;
         let place = bound.keys[0].1;
         Ok(Self {
             kafka: (
@@ -122,6 +129,12 @@ impl Shredder {
             tape: Tape::default(),
             found: Vec::new(),
         })
+    }
+
+    /// For a table that has only `_kafka` so far. With `upsert` it has a row for each key, and not for each record.
+    #[must_use]
+    pub fn empty(upsert: bool) -> Self {
+        Self::new(Columns::default(), upsert).expect("`_kafka` has few fields")
     }
 
     /// The columns so far.
@@ -151,9 +164,14 @@ impl Shredder {
     /// Finds or adds the columns for values of this type. `schema` is higher for a schema that was registered later.
     ///
     /// # Errors
-    /// The table would have too many.
-    pub fn learn(&mut self, value: ValueType, schema: i32) -> Result<Reading, String> {
-        let columns = &mut self.columns;
+    /// They are in doubt. The inner error says that the table would have too many. After either, nothing has changed.
+    pub fn learn(
+        &mut self,
+        value: ValueType,
+        schema: i32,
+        gate: Gate<'_>,
+    ) -> TableResult<Result<Reading, String>> {
+        let columns = &self.columns;
         let is_flattened = |it: &Envelope<'_>| {
             !columns.has_adopted("after")
                 && it.columns.iter().any(|it| columns.has_adopted(&it.name))
@@ -166,41 +184,47 @@ impl Shredder {
             None if matches!(value, ValueType::Record { .. }) => (Shape::Record, value),
             None => (Shape::Single, record([(VALUE, value)])),
         };
-        let members = columns.bind(&row, schema, Some(self.kafka.0))?;
+        let (mut next, members) = match columns.bind(&row, schema, Some(self.kafka.0)) {
+            Ok(bound) => bound,
+            Err(why) => return Ok(Err(why)),
+        };
         if is_mistaken {
-            columns.history.note(Change::Flattened);
+            next.history.note(Change::Flattened);
         }
+        self.columns.advance(next, gate)?;
         self.layout = layout_of(&self.columns.fields);
-        Ok(Reading { members, shape })
+        Ok(Ok(Reading { members, shape }))
     }
 
     /// Adds the row of a record to `rows`, which were made for the current [`Self::fields`].
+    ///
+    /// # Errors
+    /// The record is in doubt, and has added nothing.
     pub fn shred(
         &mut self,
-        partition: i32,
         record: &RecordView<'_>,
         content: &Content<'_>,
+        gate: Gate<'_>,
         rows: &mut Rows,
-    ) -> Shredded {
-        let shredded = self.decode(record, content).and_then(|decoded| {
-            let value = match decoded {
-                Decoded::NoRow(shredded) => return Ok(shredded),
-                Decoded::Null if self.upsert => return Ok(Shredded::Deletion),
-                Decoded::Null => None,
-                Decoded::Row(node, members) => Some((node, members)),
-            };
-            let Err(error) = self.write(partition, record, value, None, rows) else {
-                return Ok(Shredded::Row);
-            };
-            self.write(partition, record, value, Some(&error.to_string()), rows)
-                .map(|()| Shredded::Rejected)
-        });
-        shredded.unwrap_or_else(|error| {
-            self.tape.clear(0);
-            self.write(partition, record, None, Some(&error.to_string()), rows)
-                .expect("every record fits `_kafka`");
-            Shredded::Rejected
-        })
+    ) -> TableResult<Shredded> {
+        let value = match self.decode(record, content) {
+            Ok(Decoded::NoRow(shredded)) => return Ok(shredded),
+            Ok(Decoded::Null) if self.upsert => return Ok(Shredded::Deletion),
+            Ok(Decoded::Null) => None,
+            Ok(Decoded::Row(node, members)) => Some((node, members)),
+            Err(error) => return self.reject(record, None, &error, gate, rows),
+        };
+        let checked = value.filter(|_| self.upsert);
+        let lacking = checked.and_then(|it| placeholder::erase(&mut self.tape, it.0));
+        if let Some(why) = &lacking {
+            gate.pass(Cause::Placeholder, vec![why.clone()])?;
+        }
+        match self.write(record, value, lacking.as_deref(), gate, rows) {
+            Ok(()) if lacking.is_some() => Ok(Shredded::Rejected),
+            Ok(()) => Ok(Shredded::Row),
+            Err(Refusal::Payload(error)) => self.reject(record, value, &error, gate, rows),
+            Err(Refusal::Stop(error)) => Err(error),
+        }
     }
 
     /// See [`Table::changes`](crate::Table::changes).
@@ -217,16 +241,6 @@ impl Shredder {
     /// From now on, each column that 0.3.0 has made gets the name and the type of a new table when its field is learned.
     pub const fn upgrade(&mut self) {
         self.columns.history.is_upgraded = true;
-    }
-
-    /// Adds to [`Self::changes`] that a [`Shredded::Truncation`] with this timestamp was not followed.
-    pub fn skip_truncation(&mut self, timestamp_ms: i64) {
-        self.columns.history.note(Change::Truncated(timestamp_ms));
-    }
-
-    /// Adds it to [`Self::changes`].
-    pub fn note_keys(&mut self, change: KeyChange) {
-        self.columns.history.note(Change::Keys(change));
     }
 
     /// Whether a column has another name than among these earlier [`Self::fields`].
@@ -290,7 +304,7 @@ impl Shredder {
             Shape::ChangeEvent => match tape.member(value, "op").and_then(|it| tape.leaf_at(it)) {
                 Some(Leaf::Text("d")) => None,
                 Some(Leaf::Text("t")) => return Ok(Decoded::NoRow(Shredded::Truncation)),
-                Some(Leaf::Text("m")) => return Ok(Decoded::NoRow(Shredded::Message)),
+                Some(Leaf::Text("m")) => return Ok(Decoded::NoRow(Shredded::Nothing)),
                 _ => Some(
                     tape.member(value, "after")
                         .ok_or_else(|| PayloadError::new("the change event has no row"))?,
@@ -302,31 +316,61 @@ impl Shredder {
         Ok(row.map_or(Decoded::Null, |it| Decoded::Row(it, &reading.members)))
     }
 
+    /// Adds a row with the error, and with what fits of `value`.
+    fn reject(
+        &mut self,
+        record: &RecordView<'_>,
+        value: Option<(usize, &Members)>,
+        error: &PayloadError,
+        gate: Gate<'_>,
+        rows: &mut Rows,
+    ) -> TableResult<Shredded> {
+        let why = error.to_string();
+        if self.upsert {
+            let reason = format!("a record is rejected: {why:.300}");
+            gate.pass(Cause::Rejected, vec![reason])?;
+        }
+        if value.is_none() {
+            self.tape.clear(0);
+        }
+        match self.write(record, value, Some(&why), gate, rows) {
+            Ok(()) => Ok(Shredded::Rejected),
+            Err(Refusal::Payload(error)) => {
+                assert!(value.is_some(), "every record fits `_kafka`");
+                self.reject(record, None, &error, gate, rows)
+            }
+            Err(Refusal::Stop(error)) => Err(error),
+        }
+    }
+
     /// With an `error` the record is rejected, and a value that its column does not hold is null.
     fn write(
         &mut self,
-        partition: i32,
         record: &RecordView<'_>,
         value: Option<(usize, &Members)>,
         error: Option<&str>,
+        gate: Gate<'_>,
         rows: &mut Rows,
-    ) -> Result<(), PayloadError> {
+    ) -> Result<(), Refusal> {
         let kafka = (self.kafka.0, self.tape.next_node(), &self.kafka.1);
         self.tape.lift_limits();
-        walk_kafka(partition, record, error, &mut self.tape)?;
+        walk_kafka(gate.partition(), record, error, &mut self.tape).map_err(Refusal::Payload)?;
         rows.push_row(|columns| {
             let writer = RowWriter::new(&self.tape, columns, &mut self.found, error.is_some());
-            self.columns.history.has_undeclared |=
-                writer.row(&self.columns.fields, value, kafka)?;
-            Ok(())
+            let written = writer.row(&self.columns.fields, value, kafka);
+            if !written.map_err(Refusal::Payload)? || self.columns.history.has_undeclared {
+                return Ok(());
+            }
+            let mut next = self.columns.clone();
+            next.history.has_undeclared = true;
+            self.columns.advance(next, gate).map_err(Refusal::Stop)
         })
     }
 }
 
 impl Default for Shredder {
-    /// For a table that has only `_kafka` so far, and a row for each record.
     fn default() -> Self {
-        Self::new(Columns::default(), false).expect("`_kafka` has few fields")
+        Self::empty(false)
     }
 }
 

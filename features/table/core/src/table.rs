@@ -151,7 +151,7 @@ impl<'a> Table<'a> {
         })
     }
 
-    /// What can make a query wrong, such as a split or renamed column, each in words. Accepted changes are left out.
+    /// What can make a query wrong, such as a renamed column, each in words. Accepted changes are left out.
     #[must_use]
     pub fn changes(&self) -> Vec<String> {
         self.state

@@ -50,7 +50,7 @@ pub enum Logical {
     LocalTimestamp(Unit),
     /// With this precision and scale: a number, or two's complement, which is in base64 in JSON.
     Decimal(u32, u32),
-    /// A record with `scale` and `value`. It is rounded to the 18 places that Spark gives such a column.
+    /// A record with `scale` and `value`. It may have the 18 places that Spark gives such a column.
     VariableDecimal,
     /// Base64.
     Bytes,
@@ -64,6 +64,11 @@ impl Logical {
         }
         let text = |key| parameters?.get(key)?.as_str();
         Self::decimal(text("connect.decimal.precision"), text("scale")?)
+    }
+
+    /// The start of such a name, if it is of no type here.
+    pub(crate) fn unknown(name: &str, parameters: Option<&Json>) -> Option<String> {
+        (Self::named(name, parameters).is_none()).then(|| format!("{name:.100}"))
     }
 
     /// A decimal with these parameters.
@@ -168,8 +173,8 @@ impl Logical {
             (Self::Decimal(_, scale), _) => (bytes_of(leaf?)?, scale),
             (Self::VariableDecimal, _) => {
                 let (value, scale) = (bytes_of(members("value")?)?, number("scale")?);
-                let rounded = decimal::rescaled(&value, scale, VARIABLE_SCALE)?;
-                (rounded, VARIABLE_SCALE)
+                let exact = decimal::rescaled(&value, scale, VARIABLE_SCALE)?;
+                (exact, VARIABLE_SCALE)
             }
         };
         *bytes = unscaled;

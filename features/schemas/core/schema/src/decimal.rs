@@ -92,8 +92,8 @@ pub(crate) fn unscaled(negative: bool, digits: &str) -> Vec<u8> {
     bytes.split_off(bytes.windows(2).take_while(only_sign).count())
 }
 
-/// The two's complement of `value / 10^from` at the scale `to`. A half is rounded away from zero, as in SQL.
-/// `None` for no bytes, and beyond the limits.
+/// The two's complement of `value / 10^from` at the scale `to`.
+/// `None` for no bytes, beyond the limits, and if it would be rounded.
 pub(crate) fn rescaled(value: &[u8], from: i64, to: u32) -> Option<Vec<u8>> {
     if from == i64::from(to) {
         return Some(value.to_vec());
@@ -104,13 +104,11 @@ pub(crate) fn rescaled(value: &[u8], from: i64, to: u32) -> Option<Vec<u8>> {
     let shift = i64::from(to).checked_sub(from)?;
     let places = usize::try_from(shift.unsigned_abs()).ok()?;
     let digits = text.trim_start_matches('-');
-    let magnitude = match digits.len().checked_sub(places) {
-        _ if shift > 0 => integer(&format!("{digits}e{shift}"))?,
-        Some(kept) => {
-            let (kept, cut) = digits.split_at(kept);
-            integer(&format!("0{kept}"))?.checked_add((cut >= "5").into())?
-        }
-        None => 0,
+    let (kept, cut) = digits.split_at(digits.len().saturating_sub(places));
+    let magnitude = match shift > 0 {
+        true => integer(&format!("{digits}e{shift}"))?,
+        false if cut.bytes().any(|it| it != b'0') => return None,
+        false => integer(&format!("0{kept}"))?,
     };
     let sign = if text.starts_with('-') { -1 } else { 1 };
     Some((sign * magnitude).to_be_bytes().to_vec())

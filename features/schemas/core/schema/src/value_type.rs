@@ -70,6 +70,8 @@ pub struct Member {
     pub aliases: Vec<String>,
     /// Of its value.
     pub value: ValueType,
+    /// Kafka Connect's name for the type of its values or items, if no [`Logical`] reads them. It may tell their unit.
+    pub connect_name: Option<String>,
 }
 
 /// Keeps a tree finite while a schema's graph is written out.
@@ -89,6 +91,7 @@ impl Member {
             identity: None,
             aliases: Vec::new(),
             value,
+            connect_name: None,
         }
     }
 }

@@ -1,14 +1,16 @@
-//! What has happened to a table that can make a query wrong. The status tells it until somebody accepts it.
+//! What has happened to a table that its queries have to know of. What would make them miss values is accepted before it
+//! happens. The status tells the rest, and what earlier versions have committed unasked.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_model::calendar;
+use chronik_model::{IntoBTree, calendar};
 use serde::{Deserialize, Serialize};
 
 use super::meaning::Meaning;
 use super::{Columns, MAX_FIELDS, OTHER, plain_name, types};
-use crate::KeyChange;
 use crate::iceberg::{Field, Type};
+use crate::keys::KeyChange;
+use crate::{Cause, Gate, TableResult};
 
 const MAX_CHANGES: usize = 2 * MAX_FIELDS as usize;
 
@@ -31,7 +33,7 @@ pub(crate) struct History {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Change {
-    /// The source was truncated at this time, in ms since 1970, and the table has kept its rows.
+    /// Only in tables of 0.4.0: the source was truncated at this time, in ms since 1970, and the table has kept its rows.
     Truncated(i64),
     /// One field has values in both columns. The older comes first.
     Split(i32, i32),
@@ -47,7 +49,7 @@ pub(crate) enum Change {
     Flattened,
     /// In a row of Connect, the field of the first column went as that of the second came.
     Replaced(i32, i32),
-    /// Rows may be doubled, or replaced by those of other keys.
+    /// Only in tables of 0.4.0: rows may be doubled, or replaced by those of other keys.
     Keys(KeyChange),
 }
 
@@ -56,12 +58,23 @@ type Paths<'a> = BTreeMap<i32, (String, &'a Field)>;
 
 impl History {
     pub(crate) fn note(&mut self, change: Change) {
-        if let Change::Truncated(_) = change {
-            self.changes
-                .retain(|it| !matches!(it, Change::Truncated(_)));
-        }
         if self.changes.len() < MAX_CHANGES && !self.accepted.contains(&change) {
             self.changes.insert(change);
+        }
+    }
+
+    /// Whether a query would miss values for it. A column that 0.3.0 has made changes only when the user asks for that.
+    fn hides_values(&self, change: &Change) -> bool {
+        let is = |id: &i32, what: fn(&Meaning) -> bool| self.meanings.get(id).is_some_and(what);
+        match change {
+            Change::Split(older, _) => !is(older, Meaning::is_retired),
+            Change::Misnamed(id) => !is(id, |it| it.is_adopted),
+            Change::Undeclared(_) | Change::Replaced(..) => true,
+            Change::Renamed(..)
+            | Change::Plain(_)
+            | Change::Flattened
+            | Change::Truncated(_)
+            | Change::Keys(_) => false,
         }
     }
 }
@@ -77,6 +90,22 @@ impl Columns {
         changes
             .filter_map(|it| Some((it, self.describe(it, &paths)?)))
             .collect()
+    }
+
+    /// Becomes `next`, unless that hides further values, and this is not accepted.
+    pub(crate) fn advance(&mut self, mut next: Self, gate: Gate<'_>) -> TableResult<()> {
+        let known: BTreeSet<_> = self.changes().into_iter().map(|it| it.0).into_btree();
+        let (new, reasons): (Vec<_>, Vec<_>) = (next.changes().into_iter())
+            .filter(|it| !known.contains(it.0) && next.history.hides_values(it.0))
+            .map(|it| (it.0.clone(), it.1))
+            .unzip();
+        gate.pass(Cause::Columns, reasons)?;
+        for change in new.into_iter().filter(|_| !gate.accepts_all()) {
+            next.history.changes.remove(&change);
+            next.history.accepted.insert(change);
+        }
+        *self = next;
+        Ok(())
     }
 
     /// Empties [`Self::changes`].
@@ -101,10 +130,12 @@ impl Columns {
         };
         let typed = |id: &i32| {
             let (path, column) = paths.get(id)?;
-            let is_json = history
-                .meanings
-                .get(id)
-                .is_some_and(|it| it.holds == types::JSON);
+            let meaning = history.meanings.get(id);
+            let is_json = meaning.is_some_and(|it| it.holds == types::JSON);
+            let named = meaning.and_then(|it| it.connect_name.as_deref());
+            if let Some(name) = named.filter(|it| !it.is_empty()) {
+                return Some(format!("{path} ({name})"));
+            }
             Some(match &column.kind {
                 Type::Primitive(_) if is_json => format!("{path} (JSON text)"),
                 Type::Primitive(it) => format!("{path} ({it})"),

@@ -28,6 +28,9 @@ pub(super) struct Meaning {
     /// See [`types::holds`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub holds: String,
+    /// See [`Member::connect_name`]; empty if its field has none. A column of 0.4.0 gets it from the next field that takes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connect_name: Option<String>,
     /// By the checksum of its name, each record that has the field, with the field's identity there.
     pub records: BTreeMap<u32, Option<String>>,
     /// 0.3.0 has made it, so it keeps its name and type until the table is upgraded.
@@ -69,6 +72,10 @@ impl<'a> Wanted<'a> {
             schema,
         }
     }
+
+    fn connect_name(&self) -> &str {
+        self.member.connect_name.as_deref().unwrap_or_default()
+    }
 }
 
 impl Meaning {
@@ -81,10 +88,15 @@ impl Meaning {
         (self.holds, self.is_adopted) = (RETIRED.to_owned(), false);
     }
 
+    pub(super) fn is_retired(&self) -> bool {
+        self.holds == RETIRED
+    }
+
     /// About what it adds to the table's metadata.
     pub(super) fn bytes(&self) -> usize {
         let bytes = |it: &Option<String>| size_of::<u64>() + it.as_ref().map_or(0, String::len);
-        self.records.values().map(bytes).sum()
+        let all = self.records.values().chain([&self.connect_name]);
+        all.map(bytes).sum()
     }
 }
 
@@ -126,6 +138,10 @@ impl Columns {
         let plain = wanted.plain.as_ref().filter(|it| types::fits(kind, &it.1));
         let as_written = plain.map(|it| format!("{PLAIN}{}", it.0));
         match self.history.meanings.get(&column.id) {
+            Some(Meaning {
+                connect_name: Some(name),
+                ..
+            }) if name != wanted.connect_name() => None,
             Some(meaning) => {
                 (as_written.into_iter().chain(as_meant)).find(|it| *it == meaning.holds)
             }
@@ -144,9 +160,11 @@ impl Columns {
             field: member.name.clone(),
             schema: wanted.schema,
             holds,
+            connect_name: None,
             records: BTreeMap::new(),
             is_adopted,
         });
+        meaning.connect_name = Some(wanted.connect_name().to_owned());
         meaning
             .records
             .insert(wanted.record, member.identity.clone());

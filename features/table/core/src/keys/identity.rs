@@ -1,20 +1,22 @@
 //! When two keys with schemas are the same: they have the same record name and the same values.
 //!
-//! The schema's id, the order of the fields and the width of a number have no part in that.
+//! The schema's id, the order of the fields, the width of a number and the unit of a time have no part in that.
 
 use std::io::Write;
 
 use chronik_schema::framing::Body;
-use chronik_schema::{Format, Leaf, Member, PayloadError, Schema, Unit, ValueType, Visitor};
+use chronik_schema::{
+    Format, Leaf, Logical, Member, PayloadError, Schema, Unit, ValueType, Visitor, integer,
+};
 use serde::{Deserialize, Serialize};
 
-use crate::{TableError, TableResult};
+use crate::rows::Tape;
 
 /// A framing with the id -1, which no registry gives out.
 const PREFIX: [u8; 5] = [0, 0xff, 0xff, 0xff, 0xff];
 
 /// The keys of one record type in one schema.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyType {
     /// Of the record or message. Keys with different names are never the same.
     name: String,
@@ -22,9 +24,11 @@ pub struct KeyType {
     fields: String,
     /// Its only field, whose name is not compared.
     only: Option<OnlyField>,
+    /// Its type, if some of its values stand for others.
+    logical: Option<ValueType>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 struct OnlyField {
     name: String,
     aliases: Vec<String>,
@@ -35,7 +39,7 @@ struct OnlyField {
 /// Two names among the keys of a table, in alphabetical order, with which its rows may be wrong.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum KeyChange {
+pub(crate) enum KeyChange {
     /// Of records, whose keys are never equal.
     Records(String, String),
     /// Of the only field, and no schema says that it was renamed.
@@ -93,7 +97,7 @@ impl KeyType {
             && let [only] = &members[..]
             && schema.format() != Format::Json
         {
-            (words(&only.value), Some(OnlyField::of(only)))
+            (words_of_member(only), Some(OnlyField::of(only)))
         } else {
             (words(&value), None)
         };
@@ -101,26 +105,23 @@ impl KeyType {
             name: name.unwrap_or_default(),
             fields,
             only,
+            logical: has_logical(&value).then_some(value),
         }
     }
 
-    /// Compares it with a type that the table has met before.
-    ///
-    /// # Errors
-    /// Both are the same record, and no keys of theirs would be equal.
-    pub fn check_follows(&self, earlier: &Self) -> TableResult<()> {
-        match self.name == earlier.name && !self.has_fields_of(earlier) {
-            true => Err(TableError::KeysChanged(
-                earlier.fields.clone(),
-                self.fields.clone(),
-            )),
-            false => Ok(()),
-        }
-    }
-
-    /// What the user has to know of a table that has keys of both types.
+    /// Why rows may be wrong in a table that has keys of this type and of an `earlier` one.
     #[must_use]
-    pub fn change_from(&self, other: &Self) -> Option<KeyChange> {
+    pub fn doubt_after(&self, earlier: &Self) -> Option<String> {
+        if self.name == earlier.name && !self.has_fields_of(earlier) {
+            return Some(format!(
+                "the keys change from {:.200} to {:.200}, so new records may miss the rows of old ones",
+                earlier.fields, self.fields
+            ));
+        }
+        self.change_from(earlier).map(|it| it.describe())
+    }
+
+    fn change_from(&self, other: &Self) -> Option<KeyChange> {
         let sorted = |mut names: [&String; 2]| {
             names.sort_unstable();
             names.map(|it| format!("{it:.100}"))
@@ -131,8 +132,7 @@ impl KeyType {
         }
         let (field, other_field) = (self.only.as_ref()?, other.only.as_ref()?);
         let [first, second] = sorted([&field.name, &other_field.name]);
-        (self.has_fields_of(other) && !field.is_same(other_field))
-            .then_some(KeyChange::Fields(first, second))
+        (!field.is_same(other_field)).then_some(KeyChange::Fields(first, second))
     }
 
     fn has_fields_of(&self, other: &Self) -> bool {
@@ -157,12 +157,41 @@ impl KeyType {
             is_single: self.only.is_some(),
         };
         canonical.bytes(self.name.as_bytes());
-        schema.walk(
-            message,
-            payload,
-            &mut schema.budget(payload),
-            &mut canonical,
-        )
+        let budget = &mut schema.budget(payload);
+        let Some(value) = &self.logical else {
+            return schema.walk(message, payload, budget, &mut canonical);
+        };
+        let mut tape = Tape::default();
+        tape.clear(payload.len());
+        schema.walk(message, payload, budget, &mut tape)?;
+        canonical.meant(&tape, 0, value)
+    }
+}
+
+fn has_logical(value: &ValueType) -> bool {
+    if let ValueType::Record { members, .. } = value {
+        return members.iter().any(|it| has_logical(&it.value));
+    }
+    logical_of(value).is_some()
+}
+
+/// A time in text stands for itself, as reading it would cut its nanoseconds.
+fn logical_of(value: &ValueType) -> Option<Logical> {
+    let ValueType::Logical(logical, plain) = value else {
+        return None;
+    };
+    let is_time = matches!(logical, Logical::Timestamp(_) | Logical::LocalTimestamp(_));
+    (!is_time || **plain != ValueType::Text).then_some(*logical)
+}
+
+fn words_of_member(member: &Member) -> String {
+    let words = match logical_of(&member.value) {
+        Some(logical) => words(&logical.value_type()),
+        None => words(&member.value),
+    };
+    match &member.connect_name {
+        Some(name) => format!("{name} as {words}"),
+        None => words,
     }
 }
 
@@ -189,8 +218,8 @@ fn words(value: &ValueType) -> String {
         V::Record { members, .. } => {
             // Values are compared by name, and in Protobuf a name may pass to another field.
             let field = |it: &Member| match number_of(it) {
-                Some(number) => format!("{} {} = {number}", it.name, words(&it.value)),
-                None => format!("{} {}", it.name, words(&it.value)),
+                Some(number) => format!("{} {} = {number}", it.name, words_of_member(it)),
+                None => format!("{} {}", it.name, words_of_member(it)),
             };
             let mut fields = Vec::from_iter(members.iter().map(field));
             fields.sort_unstable();
@@ -201,6 +230,48 @@ fn words(value: &ValueType) -> String {
 }
 
 impl Canonical<'_> {
+    /// Writes what a value of this type stands for.
+    fn meant(&mut self, tape: &Tape, node: usize, value: &ValueType) -> Result<(), PayloadError> {
+        if let ValueType::Record { members, .. } = value
+            && tape.is_object(node)
+        {
+            self.begin_object()?;
+            for part in tape.parts(node) {
+                let member = members.iter().find(|it| it.name == tape.key_of(part));
+                self.key(tape.key_of(part))?;
+                self.meant(tape, part, member.map_or(&ValueType::Any, |it| &it.value))?;
+            }
+            return self.end_object();
+        }
+        match logical_of(value).and_then(|it| self.logical(tape, node, it)) {
+            Some(()) => Ok(()),
+            None => tape.replay(node, self),
+        }
+    }
+
+    /// `None` if the value stands for nothing. A decimal may have more places than a column.
+    fn logical(&mut self, tape: &Tape, node: usize, logical: Logical) -> Option<()> {
+        let (member, bytes) = (
+            |name: &str| tape.leaf_at(tape.member(node, name)?),
+            &mut Vec::new(),
+        );
+        if logical != Logical::VariableDecimal {
+            return self
+                .leaf(logical.read(tape.leaf_at(node), &member, bytes)?)
+                .ok();
+        }
+        let scale: i32 = match member("scale") {
+            Some(Leaf::Int(it)) => it.try_into().ok()?,
+            Some(Leaf::Number(it)) => integer(it)?.try_into().ok()?,
+            Some(_) | None => return None,
+        };
+        let Leaf::Bytes(unscaled) = Logical::Bytes.read(member("value"), &member, bytes)? else {
+            return None;
+        };
+        self.decimal(unscaled, scale.into());
+        Some(())
+    }
+
     fn bytes(&mut self, bytes: &[u8]) {
         self.out.push(b'"');
         self.out.extend((bytes.len() as u64).to_le_bytes());
@@ -235,11 +306,11 @@ impl Canonical<'_> {
         }
     }
 
-    fn decimal(&mut self, unscaled: &[u8], scale: u32) {
+    fn decimal(&mut self, unscaled: &[u8], scale: i64) {
         let sign = -i128::from(unscaled.first().is_some_and(|it| *it >= 0x80));
         let shifted = |sum: i128, byte: &u8| sum.checked_mul(256)?.checked_add((*byte).into());
         match unscaled.iter().try_fold(sign, shifted) {
-            Some(digits) => self.number(digits, -i64::from(scale)),
+            Some(digits) => self.number(digits, -scale),
             None => {
                 self.number(scale.into(), 0);
                 self.bytes(unscaled);
@@ -268,7 +339,7 @@ impl Visitor for Canonical<'_> {
             Leaf::Float(it) => self.spelled(&format!("{:e}", f64::from(it))),
             Leaf::Double(it) => self.spelled(&format!("{it:e}")),
             Leaf::Number(it) => self.spelled(it),
-            Leaf::Decimal { unscaled, scale } => self.decimal(unscaled, scale),
+            Leaf::Decimal { unscaled, scale } => self.decimal(unscaled, scale.into()),
             Leaf::Text(it) => self.bytes(it.as_bytes()),
             Leaf::Bytes(it) => self.bytes(it),
             Leaf::Uuid(it) => self.bytes(chronik_schema::Guid(*it).to_string().as_bytes()),

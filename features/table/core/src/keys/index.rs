@@ -10,6 +10,8 @@ use crate::TableResult;
 
 /// The row of a key that was deleted.
 pub(super) const NO_ROW: u64 = u64::MAX;
+/// The round in which a record is read, and the next.
+pub(super) const RECENT_ROUNDS: u32 = 2;
 const RECORD_BYTES: usize = 40;
 
 /// A hash and its entry in a run.
@@ -39,7 +41,7 @@ pub(super) struct Entry {
 impl Entry {
     /// Whether another partition may still have an older record of the key that was not read.
     pub(super) const fn is_recent(self, round: u32) -> bool {
-        round.wrapping_sub(self.round) < 2
+        round.wrapping_sub(self.round) < RECENT_ROUNDS
     }
 }
 

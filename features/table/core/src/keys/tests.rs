@@ -1,4 +1,4 @@
-//! Which record of a key wins, also after a spill, and which types of keys get a warning.
+//! Which record of a key wins, also after a spill, and which types of keys stop a table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,6 +59,19 @@ fn timestamps_order_two_partitions_until_both_were_read_to_their_ends() {
 }
 
 #[test]
+fn a_restored_row_is_in_order_unless_it_is_recalled_and_a_merge_keeps_that() {
+    let mut keys = Keys::new(0);
+    for key in [b"a", b"b"] {
+        keys.restore(Some(keys.key(key, 0, 50)), false);
+    }
+    keys.recall(keys.find(keys.key(b"b", 0, 50)));
+    for (key, is_unordered) in [(b"a", false), (b"b", true)] {
+        keys.restore_moved(keys.key(key, 0, 50));
+        assert_eq!(keys.find(keys.key(key, 1, 60)).is_unordered, is_unordered);
+    }
+}
+
+#[test]
 fn a_spill_keeps_the_timestamp_of_a_tombstone_while_it_counts() {
     let mut keys = Keys::new(0);
     keys.delete(keys.find(keys.key(b"k", 2, 50)));
@@ -107,8 +120,8 @@ fn another_record_or_field_is_a_change_unless_an_alias_tells_of_a_rename() {
         (key("a.Key", "code", ""), Some(fields)),
         (key("a.Key", "code", r#""id""#), None),
     ] {
-        assert!(new.check_follows(&old).is_ok());
-        assert_eq!(new.change_from(&old), change);
-        assert_eq!(old.change_from(&new), change);
+        let reason = change.map(|it| it.describe());
+        assert_eq!(new.doubt_after(&old), reason);
+        assert_eq!(old.doubt_after(&new), reason);
     }
 }

@@ -112,6 +112,9 @@ impl Rows {
             *whole = (column.definitions.len(), values);
             self.bytes += bytes + 2 * size(&column.definitions).1;
         }
+        if self.whole.first().is_none_or(|it| it.0 == 0) {
+            self.bytes = 0;
+        }
         written
     }
 }

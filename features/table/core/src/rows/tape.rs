@@ -13,7 +13,7 @@ type Visited = Result<(), PayloadError>;
 
 /// Values in the order of a walk. A node is known by its index, and the parts of an object or array follow it.
 #[derive(Debug, Default)]
-pub(super) struct Tape {
+pub(crate) struct Tape {
     nodes: Vec<Node>,
     text: String,
     bytes: Vec<u8>,
@@ -51,7 +51,7 @@ enum Token {
 
 impl Tape {
     /// Makes room for a payload of this length.
-    pub(super) fn clear(&mut self, payload_bytes: usize) {
+    pub(crate) fn clear(&mut self, payload_bytes: usize) {
         self.nodes.clear();
         self.text.clear();
         self.bytes.clear();
@@ -80,7 +80,7 @@ impl Tape {
 
     /// `None` for an object or an array.
     #[inline]
-    pub(super) fn leaf_at(&self, node: usize) -> Option<Leaf<'_>> {
+    pub(crate) fn leaf_at(&self, node: usize) -> Option<Leaf<'_>> {
         Some(match &self.nodes[node].token {
             Token::Object | Token::Array => return None,
             Token::Plain(leaf) => *leaf,
@@ -98,7 +98,16 @@ impl Tape {
         matches!(self.nodes[node].token, Token::Plain(Leaf::Null))
     }
 
-    pub(super) fn is_object(&self, node: usize) -> bool {
+    pub(super) fn set_null(&mut self, node: usize) {
+        self.nodes[node].token = Token::Plain(Leaf::Null);
+    }
+
+    /// All within a value, depth first.
+    pub(super) fn leaves(&self, node: usize) -> impl Iterator<Item = Leaf<'_>> {
+        (node..self.nodes[node].end).filter_map(|it| self.leaf_at(it))
+    }
+
+    pub(crate) fn is_object(&self, node: usize) -> bool {
         matches!(self.nodes[node].token, Token::Object)
     }
 
@@ -106,7 +115,7 @@ impl Tape {
         matches!(self.nodes[node].token, Token::Array)
     }
 
-    pub(super) fn key_of(&self, node: usize) -> &str {
+    pub(crate) fn key_of(&self, node: usize) -> &str {
         &self.text[self.nodes[node].key.clone()]
     }
 
@@ -115,13 +124,13 @@ impl Tape {
     }
 
     /// The members of an object, or the items of an array.
-    pub(super) fn parts(&self, node: usize) -> impl Iterator<Item = usize> {
+    pub(crate) fn parts(&self, node: usize) -> impl Iterator<Item = usize> {
         let within = move |it: usize| (it < self.nodes[node].end).then_some(it);
         std::iter::successors(within(node + 1), move |it| within(self.nodes[*it].end))
     }
 
     /// The member of an object with this key, unless it is null.
-    pub(super) fn member(&self, node: usize, key: &str) -> Option<usize> {
+    pub(crate) fn member(&self, node: usize, key: &str) -> Option<usize> {
         self.parts(node)
             .filter(|it| self.key_of(*it) == key)
             .last()
@@ -129,7 +138,7 @@ impl Tape {
     }
 
     /// Walks a value again.
-    pub(super) fn replay(&self, node: usize, visitor: &mut impl Visitor) -> Visited {
+    pub(crate) fn replay(&self, node: usize, visitor: &mut impl Visitor) -> Visited {
         if let Some(leaf) = self.leaf_at(node) {
             return visitor.leaf(leaf);
         }

@@ -53,6 +53,7 @@ impl Schema {
     fn type_of_record(&self, name: &str, fields: &[Field], expansion: &mut Expansion) -> ValueType {
         let member = |field: &Field| Member {
             aliases: field.aliases.clone(),
+            connect_name: connect_name(&field.node),
             ..Member::new(&field.name, self.type_of(&field.node, expansion))
         };
         ValueType::record(name, fields.iter().map(member).collect())
@@ -65,6 +66,7 @@ impl Schema {
             Member {
                 identity: Some(tag.to_owned()),
                 aliases: Vec::from_iter(promoted_to(tag).iter().map(|it| (*it).to_owned())),
+                connect_name: connect_name(node),
                 ..Member::new(name, self.type_of(node, expansion))
             }
         };
@@ -79,6 +81,23 @@ impl Schema {
             }),
         }
     }
+}
+
+/// See [`Member::connect_name`]. A named type has its properties in its definition, and so has none.
+fn connect_name(node: &Node) -> Option<String> {
+    let get = |key| Some(&node.properties.iter().find(|it| it.0 == key)?.1);
+    let own = get("connect.name")
+        .and_then(|it| crate::Logical::unknown(it.as_str()?, get("connect.parameters")));
+    own.or_else(|| match &node.kind {
+        Kind::Array(item) | Kind::Map(item) => connect_name(item),
+        Kind::Union(branches) => {
+            let mut all =
+                (branches.iter()).filter(|it| it.kind != Kind::Primitive(Primitive::Null));
+            let only = all.next().filter(|_| all.next().is_none());
+            only.and_then(connect_name)
+        }
+        Kind::Primitive(_) | Kind::Named(_) => None,
+    })
 }
 
 /// The other branches whose values a reader's branch takes.

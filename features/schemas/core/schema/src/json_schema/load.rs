@@ -224,13 +224,18 @@ impl<'a> Loader<'a> {
             };
         }
         let is_connect_bytes = self.get("connect.type").and_then(Json::as_str) == Some("bytes");
-        let logical = Logical::named(self.title(), self.get("connect.parameters"));
+        let (title, parameters) = (self.title(), self.get("connect.parameters"));
+        let logical = Logical::named(title, parameters);
+        let is_name = title.trim_end_matches('.').contains('.') && !title.contains(' ');
         let slot = Slot {
             node,
             resource: place.resource,
             has_default: self.get("default").is_some(),
             is_connect_bytes,
             logical: logical.or_else(|| is_connect_bytes.then_some(Logical::Bytes)),
+            connect_name: is_name
+                .then(|| Logical::unknown(title, parameters))
+                .flatten(),
             format: self.format(),
             is_partial: self.is_partial,
         };

@@ -38,6 +38,8 @@ pub(super) struct Slot {
     pub is_connect_bytes: bool,
     /// What its values stand for, by the keywords of Kafka Connect.
     pub logical: Option<Logical>,
+    /// Its title, if that is spelled like the name of another type of Kafka Connect.
+    pub connect_name: Option<String>,
     pub format: Option<Format>,
     /// It has a wrong keyword, or a `$ref` to a draft's own schema. A value that passes may not satisfy it.
     pub is_partial: bool,

@@ -73,14 +73,34 @@ fn record<'a>(
         let rest = object.rest.additional.map(|it| &graph[it].node);
         is_open &= !(matches!(rest, Some(Node::Never)) && object.patterns.is_empty());
     }
-    let members = properties
-        .iter()
-        .map(|(name, ids)| Member::new(name, type_of(graph, ids, expansion)));
+    let members = properties.iter().map(|(name, ids)| {
+        let value = type_of(graph, ids, expansion);
+        Member {
+            connect_name: connect_name(graph, ids, &value),
+            ..Member::new(name, value)
+        }
+    });
     ValueType::Record {
         name: title.to_owned(),
         members: members.collect(),
         is_open,
     }
+}
+
+/// See [`Member::connect_name`]. `value` is the type of `ids`.
+fn connect_name(graph: &Graph, ids: &[Id], value: &ValueType) -> Option<String> {
+    if matches!(value, ValueType::Record { .. } | ValueType::Any) {
+        return None;
+    }
+    demands(graph, ids).into_iter().find_map(|id| {
+        let own = graph[id].connect_name.clone();
+        own.or_else(|| match (&graph[id].node, value) {
+            (Node::Array(it), ValueType::List(item)) => {
+                connect_name(graph, it.items.as_slice(), item)
+            }
+            _ => None,
+        })
+    })
 }
 
 /// `ids`, and the nodes that a value other than null satisfies with them.

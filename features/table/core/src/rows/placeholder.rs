@@ -1,0 +1,52 @@
+//! Debezium's placeholder for a large value that an update has not changed, and that the source's log therefore lacks.
+
+use chronik_schema::Leaf;
+
+use super::tape::Tape;
+
+const PLACEHOLDER: &str = "__debezium_unavailable_value";
+/// As text, as bytes in base64 and in hexadecimal, as a UUID, and as an `hstore` in JSON.
+const TEXTS: [&str; 5] = [
+    PLACEHOLDER,
+    "X19kZWJleml1bV91bmF2YWlsYWJsZV92YWx1ZQ==",
+    "5f5f646562657a69756d5f756e617661696c61626c655f76616c7565",
+    "b68a35a7-17ad-35b3-af2a-ae46edb4545a",
+    r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
+];
+
+/// Makes each member of `row` null that is a placeholder. Returns that in words, if there was one.
+pub(super) fn erase(tape: &mut Tape, row: usize) -> Option<String> {
+    let nodes = Vec::from_iter(tape.parts(row).filter(|it| is_placeholder(tape, *it)));
+    if nodes.is_empty() {
+        return None;
+    }
+    let names = Vec::from_iter(nodes.iter().map(|it| tape.key_of(*it))).join(", ");
+    for node in nodes {
+        tape.set_null(node);
+    }
+    Some(format!("Debezium has not sent the value of {names:.300}"))
+}
+
+/// A map has it as its only entry. An array has it as its only item, or has an item for each of its bytes.
+fn is_placeholder(tape: &Tape, node: usize) -> bool {
+    match tape.leaf_at(node) {
+        Some(Leaf::Text(text)) => TEXTS.contains(&text),
+        Some(Leaf::Bytes(bytes)) => bytes == PLACEHOLDER.as_bytes(),
+        Some(_) => false,
+        None if tape.is_array(node) && tape.parts(node).count() == PLACEHOLDER.len() => {
+            repeats_like_its_bytes(tape, node)
+        }
+        None => {
+            let mut parts = tape.parts(node).peekable();
+            parts.peek().is_some() && parts.all(|it| is_placeholder(tape, it))
+        }
+    }
+}
+
+/// The items may be numbers, dates or decimals in any encoding. So it only asks which of them are equal.
+fn repeats_like_its_bytes(tape: &Tape, array: usize) -> bool {
+    let items = || tape.parts(array).zip(PLACEHOLDER.bytes());
+    items().all(|(item, byte)| {
+        items().all(|(other, its)| tape.leaves(item).eq(tape.leaves(other)) == (byte == its))
+    })
+}
