@@ -42,6 +42,7 @@ impl Shard {
         }
         for partition in gone {
             self.drop_replica(partition, out);
+            self.replicas.delete_former(partition);
         }
         if view.is_current {
             self.delete_unclaimed(&view, out);
@@ -200,7 +201,7 @@ impl Shard {
         self.reports.extend(report.filter(|_| view.is_current));
     }
 
-    /// The log of a replica. One that can not go on is replaced by an empty one.
+    /// The log of a replica. One that can not go on is replaced by an empty one, and kept meanwhile (rule E7).
     fn open_replica(
         &mut self,
         view: &ClusterView,
@@ -211,19 +212,27 @@ impl Shard {
     ) -> OpenLog {
         let mut log = self.replicas.open_log(view, topic, partition);
         let has_position = log.followed_in == Some(state.leader_epoch);
-        if view.is_current
-            && !has_position
+        if !view.is_current {
+            return log;
+        }
+        let goes_back = self.replicas.is_elected_for_former(log.slot, state);
+        let is_given_up = !has_position
             && (self.replicas.gives_up(log.slot, view, state, out)
-                || self.replicas.may_miss_tombstones(log, view, state, out))
-        {
+                || self.replicas.may_miss_tombstones(log, view, state, out));
+        if goes_back {
+            self.drop_replica(partition, out);
+            self.replicas.take_former_back(partition, out);
+        } else if is_given_up {
             // The new leader may have the batches that wait here.
             self.resign(partition, ErrorCode::NotLeaderOrFollower, out);
-            self.drop_replica(partition, out);
-            log = self.replicas.open_log(view, topic, partition);
+            self.close_replica(partition, out);
+            // No start may find the former log alone.
+            let copy = self.replicas.open_log(view, topic, partition);
+            self.replicas.store.make_known(copy.slot);
+            self.replicas.keep_former(log.slot);
         }
-        if view.is_current && state.is_eligible(view.node_id) {
-            self.replicas.note_eligible(partition);
-        }
+        log = self.replicas.open_log(view, topic, partition);
+        self.replicas.review_former(log.slot, state);
         log
     }
 
@@ -252,21 +261,30 @@ impl Shard {
 
     /// Deletes the replica of a partition, if this shard has one.
     fn drop_replica(&mut self, partition: TopicPartition, out: &mut ShardOutputs) {
-        if let Some(slot) = self.replicas.close_log(partition) {
-            assert!(!self.metadata.is_in(slot), "the metadata log is no replica");
-            self.resign(partition, ErrorCode::UnknownTopicOrPartition, out);
-            self.following.unfollow(partition);
-            self.tiering
-                .drop_replica(&mut self.replicas, partition, out);
-            self.maintenance.flushed(slot);
+        if let Some(slot) = self.close_replica(partition, out) {
             self.replicas.store.delete(slot);
         }
+    }
+
+    /// Ends all that this shard does with the log of a partition, which stays in the store.
+    fn close_replica(&mut self, partition: TopicPartition, out: &mut ShardOutputs) -> Option<LogSlot> {
+        let slot = self.replicas.close_log(partition)?;
+        assert!(!self.metadata.is_in(slot), "the metadata log is no replica");
+        self.resign(partition, ErrorCode::UnknownTopicOrPartition, out);
+        self.following.unfollow(partition);
+        self.tiering
+            .drop_replica(&mut self.replicas, partition, out);
+        self.maintenance.flushed(slot);
+        Some(slot)
     }
 }
 
 impl Replicas {
     /// What the controller compares. A stale log counts as empty, so it is elected last.
     pub(crate) fn log_for_election(&self, slot: LogSlot, was_journaled: bool) -> LogEnd {
+        if let Some(former) = self.better_former(slot) {
+            return log_end(former, false);
+        }
         let log = self.held_log(slot);
         let mut found = log_end(log, was_journaled);
         if self.is_stale(log.partition) {

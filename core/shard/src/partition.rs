@@ -259,7 +259,7 @@ impl Shard {
         if mutant!(HighWatermarkBeforeDurable) {
             stable = log.log_end;
         }
-        if self.metadata.is_in(slot) {
+        if self.metadata.is_in(slot) || self.replicas.is_former(log.partition, slot) {
             return;
         }
         let partition_id = log.partition;

@@ -1,6 +1,7 @@
 //! The replicas of a shard: their logs, and what a leader keeps beside them. They know no other part of the shard.
 
 mod damage;
+mod former;
 mod produce;
 mod traffic;
 
@@ -8,12 +9,12 @@ use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use chronik_controller::{PartitionImage, TopicImage};
+use chronik_controller::TopicImage;
 use chronik_memory::InFlight;
 use chronik_messages::setbacks::Setbacks;
 use chronik_messages::{ClusterView, log_config};
 use chronik_model::{
-    ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition, mutant,
+    ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
 };
 use chronik_storage::journal::frame::WritingFrame;
 use chronik_storage::log::{Mode, PartitionLog};
@@ -38,6 +39,8 @@ pub(crate) struct Replicas {
     recovered: BTreeMap<TopicPartition, PartitionLog>,
     /// The logs of all replicas.
     logs: BTreeMap<TopicPartition, OpenLog>,
+    /// The logs that replicas had before they began to copy anew.
+    former: BTreeMap<TopicPartition, LogSlot>,
     /// The logs of the partitions that this node leads.
     slots: FxHashMap<TopicPartition, LogSlot>,
     /// The same partitions, by their slots.
@@ -65,8 +68,8 @@ pub(crate) struct OpenLog {
     pub(crate) was_journaled: bool,
     /// The last leader epoch in which it was fetched. That leader may count on its position.
     pub(crate) followed_in: Option<LeaderEpoch>,
-    /// This process has created it, and has not seen it in the ISR or the ELR since.
-    is_first_copy: bool,
+    /// It is new or may have lost its end, and this process has not seen it in the ISR or the ELR since.
+    is_unproven: bool,
 }
 
 impl Replicas {
@@ -76,6 +79,7 @@ impl Replicas {
             view: None,
             recovered: BTreeMap::new(),
             logs: BTreeMap::new(),
+            former: BTreeMap::new(),
             slots: FxHashMap::default(),
             partitions: Vec::new(),
             copied: Vec::new(),
@@ -89,13 +93,14 @@ impl Replicas {
         }
     }
 
-    /// Keeps a log that recovery found until metadata claims it, or goes on with its deletion.
+    /// Keeps a log that recovery found until metadata claims it, or goes on with its deletion. Logs come in the order of their ids.
     pub(crate) fn recover(&mut self, log: PartitionLog) {
         if log.failed.as_deref() == Some(DELETION_UNDERWAY) {
             let slot = self.store.adopt(log);
             self.store.delete(slot);
-        } else {
-            self.recovered.insert(log.partition, log);
+        } else if let Some(older) = self.recovered.insert(log.partition, log) {
+            let slot = self.store.adopt(older);
+            self.keep_former(slot);
         }
     }
 
@@ -104,6 +109,7 @@ impl Replicas {
     }
 
     pub(crate) fn delete_unclaimed(&mut self, partition: TopicPartition) {
+        self.delete_former(partition);
         if let Some(log) = self.recovered.remove(&partition) {
             let slot = self.store.adopt(log);
             self.store.delete(slot);
@@ -140,7 +146,9 @@ impl Replicas {
             let was_journaled = recovered
                 .as_ref()
                 .is_none_or(|log| log.mode == Mode::Journaled);
-            let is_first_copy = recovered.is_none();
+            let is_unproven = recovered
+                .as_ref()
+                .is_none_or(|log| former::may_lack_tombstones(log, &config));
             let slot = match recovered {
                 Some(log) => {
                     // Without one the log takes all its records for committed. A leader without followers clears it (rule J19).
@@ -156,42 +164,9 @@ impl Replicas {
                 slot,
                 was_journaled,
                 followed_in: None,
-                is_first_copy,
+                is_unproven,
             }
         })
-    }
-
-    /// The controller counts on an open log.
-    pub(crate) fn note_eligible(&mut self, partition: TopicPartition) {
-        let log = self.logs.get_mut(&partition);
-        log.expect("the log was opened").is_first_copy = false;
-    }
-
-    /// Whether a log that is not yet followed in this leader epoch has to be copied anew, because the leader may have removed
-    /// tombstones or markers for its records. Those were kept only for replicas that had been in sync (rule J23).
-    pub(crate) fn may_miss_tombstones(
-        &self,
-        open: OpenLog,
-        view: &ClusterView,
-        state: &PartitionImage,
-        out: &mut ShardOutputs,
-    ) -> bool {
-        let (log, own) = (self.held_log(open.slot), view.node_id);
-        let is_new = open.is_first_copy || state.adding().any(|it| it == own);
-        // A base of the bucket does the same for a tiered log.
-        let is_compacted = log.config.compact.is_some() && !log.config.is_tiered;
-        let can_copy = state.leader.is_some() && !state.is_eligible(own);
-        let has_records = log.log_start < log.log_end;
-        let may_miss =
-            is_new && is_compacted && can_copy && has_records && !mutant!(NewReplicaKeepsLog);
-        let note = || {
-            format!(
-                "{} is copied anew, as it could miss tombstones",
-                log.directory
-            )
-        };
-        out.notes.extend(may_miss.then(note));
-        may_miss
     }
 
     /// The leader of this epoch is about to learn the position of an open log.

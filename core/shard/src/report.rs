@@ -10,7 +10,7 @@ use super::Shard;
 
 /// A member of the ISR that lacks records for this long is not counted on. The ISR keeps it for `replica.lag.time.max.ms`.
 const STALLED: Duration = Duration::from_secs(2);
-/// Failed logs that a report names.
+/// Failed logs that a report names, and former ones.
 const MOST_FAILED: usize = 10;
 
 impl Shard {
@@ -28,6 +28,9 @@ impl Shard {
         report.resigned += self.heirs().len() as u64;
         let room = MOST_HANGING.saturating_sub(report.hanging.len());
         (report.hanging).extend(self.replicas.hanging_transactions(now).take(room));
+        let former = self.replicas.former_logs().filter(|it| it.local_bytes() > 0);
+        let room = MOST_FAILED.saturating_sub(report.former_logs.len());
+        (report.former_logs).extend(former.take(room).map(|it| it.directory.to_string()));
         for (_, slot) in self.replicas.held() {
             let log = self.replicas.held_log(slot);
             report.failed_logs += u64::from(log.failed.is_some());

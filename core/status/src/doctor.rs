@@ -128,6 +128,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         if let Some(report) = &node.report {
             findings.extend(machine(node.id, report.vitals));
             findings.extend(given_up(node.id, &report.shards));
+            findings.extend(former_logs(node.id, &report.shards));
             findings.extend(report.shards.unconfirmed_leap_ms.map(leap));
         }
     }
@@ -354,6 +355,17 @@ fn given_up(id: Node, shards: &ShardsReport) -> impl Iterator<Item = Finding> {
         )
     });
     compaction.into_iter().chain(queues)
+}
+
+fn former_logs(id: Node, shards: &ShardsReport) -> Option<Finding> {
+    let directories = shards.former_logs.join(", ");
+    (!directories.is_empty()).then(|| {
+        Finding::warning(
+            "replicas",
+            format!("node {id} copies logs anew, and keeps the old ones until it is in sync: {directories}"),
+            "Leave room for both on its disk. If the other replicas are lost for good, back these directories up, and run `chronik cluster elect --accept-data-loss`.",
+        )
+    })
 }
 
 fn machine(id: Node, vitals: Vitals) -> impl Iterator<Item = Finding> {

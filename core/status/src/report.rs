@@ -143,6 +143,9 @@ pub struct ShardsReport {
     /// The first of them. Only the node itself knows them.
     #[serde(skip)]
     pub first_failed_logs: Vec<TopicPartition>,
+    /// The directories of the first logs that are kept until their replicas are copied anew.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub former_logs: Vec<String>,
     /// Logs that compaction has given up until the next start, because it can not read them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub uncleanable_logs: u64,

@@ -28,7 +28,7 @@ use crate::disk::{Disk, DiskError, DiskErrorKind, Steady, replace_file};
 use crate::journal::format::ChainLink;
 use crate::journal::replay::{JournalEnd, Replay, ReplayError};
 use crate::journal::ring::{JournalStart, ring_path};
-use crate::log::PartitionLog;
+use crate::log::{Doubt, Mode, PartitionLog};
 use crate::meta_properties::{META_PROPERTIES_PATH, upgraded};
 use crate::store::TOPICS_DIRECTORY;
 use plan::Plans;
@@ -73,7 +73,7 @@ pub struct RecoveryReport {
 /// A directory that is ready to be appended to.
 #[derive(Debug)]
 pub struct RecoveredDirectory {
-    /// The logs, the metadata log among them; at most one for each partition.
+    /// The logs, the metadata log among them, in the order of their ids. Of those of one partition, the last is its replica.
     pub logs: Vec<PartitionLog>,
     /// The checkpoint that was written at the end.
     pub checkpoint: Checkpoint,
@@ -130,7 +130,10 @@ pub fn recover(
         &planned,
         &mut |disk, log_id, operation| replayer.apply(disk, log_id, &operation),
     )?;
-    let outcome = replayer.finish(disk)?;
+    let mut outcome = replayer.finish(disk)?;
+    for log in &mut outcome.logs {
+        note_doubt(log, &report);
+    }
     report.batches = outcome.batches;
     report.gaps.clone_from(&outcome.gaps);
     report.warnings.extend(outcome.warnings.iter().cloned());
@@ -143,6 +146,14 @@ pub fn recover(
         checkpoint,
         report,
     })
+}
+
+fn note_doubt(log: &mut PartitionLog, report: &RecoveryReport) {
+    if report.rebuilt {
+        log.doubt = Some(Doubt::Rebuilt);
+    } else if !report.clean && log.mode == Mode::Unjournaled {
+        log.doubt = Some(Doubt::Unsynced);
+    }
 }
 
 /// Syncs the journal and the names of the checkpoints. After a kill they may be only in the page cache. Recovery removes

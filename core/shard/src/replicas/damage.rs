@@ -1,7 +1,7 @@
 //! A damaged replica heals from the others (rule E5).
 //!
 //! ```text
-//! damage is found - reported - the replica leaves ISR and ELR, another one leads - the log is dropped and fetched anew
+//! damage is found - reported - the replica leaves ISR and ELR, another one leads - the log is fetched anew
 //! ```
 
 use std::collections::BTreeMap;

@@ -32,7 +32,7 @@ pub use compacted::{CompactionConfig, CompactionState};
 pub use config::LogConfig;
 pub use epochs::EpochHistory;
 pub use mode::{Mode, ModeSwitch, RecoveryPoint};
-pub use partition_log::PartitionLog;
+pub use partition_log::{Doubt, PartitionLog};
 pub use place::{FileKey, IndexKind, LogSlot};
 pub(crate) use progress::Progress;
 pub use retention::{Expired, Retention};

@@ -38,6 +38,15 @@ const MAX_INDEX_ENTRIES: u64 = 16_384;
 /// was set right.
 const CLOCK_ADJUSTMENT_MS: i64 = 1_000;
 
+/// Why a log that a start has found may lack records that it had confirmed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Doubt {
+    /// The checkpoints were lost.
+    Rebuilt,
+    /// It did not journal, and the node did not stop cleanly.
+    Unsynced,
+}
+
 /// One partition's log: its segments, its tail and its producers.
 #[derive(Debug)]
 #[expect(
@@ -97,6 +106,8 @@ pub struct PartitionLog {
     pub cut_in: Option<LeaderEpoch>,
     /// Counts the returns since the process started, so that recovery can tell which of them a checkpoint reflects.
     pub(crate) returns: u32,
+    /// What the start of this process could not be sure of.
+    pub doubt: Option<Doubt>,
     /// Why the log can not be used, if so.
     pub failed: Option<String>,
 }
@@ -148,6 +159,7 @@ impl PartitionLog {
             compaction: CompactionState::default(),
             cut_in: Some(LeaderEpoch::NONE),
             returns: 0,
+            doubt: None,
             failed: None,
         }
     }

@@ -231,7 +231,7 @@ impl Replayer {
     pub(super) fn finish(mut self, disk: &mut dyn Disk) -> Result<Outcome, DiskError> {
         let mut logs = Vec::with_capacity(self.logs.len());
         let (mut gaps, mut warnings) = (Vec::new(), Vec::new());
-        // A replica drops a failed log and creates another one, which has a larger id.
+        // A replica that copies its log anew creates another one, which has a larger id.
         let newest: BTreeMap<TopicPartition, LogId> = self
             .logs
             .iter()
@@ -239,20 +239,14 @@ impl Replayer {
             .collect();
         for (log_id, mut recovering) in self.logs {
             let log = &recovering.log;
-            if newest.get(&log.partition) != Some(&log_id) {
-                if log.failed.as_deref() == Some(DELETION_UNDERWAY) {
-                    self.deleted.push(log.directory.to_string());
-                } else {
-                    warnings.push(format!(
-                        "{}: its partition has a newer log, quarantined",
-                        log.directory
-                    ));
-                }
+            let is_former = newest.get(&log.partition) != Some(&log_id);
+            if is_former && log.failed.as_deref() == Some(DELETION_UNDERWAY) {
+                self.deleted.push(log.directory.to_string());
                 continue;
             }
             recovering.finish(disk, &mut self.unsynced)?;
             warnings.extend(recovering.log.failed.clone());
-            gaps.extend(recovering.has_gap.then_some(recovering.log.partition));
+            gaps.extend((recovering.has_gap && !is_former).then_some(recovering.log.partition));
             logs.push(recovering);
         }
         disk.sync_all(std::mem::take(&mut self.unsynced))?;

@@ -304,6 +304,13 @@ impl LogStore {
         self.push_transactions(slot);
     }
 
+    /// Lets a start find a log, also if it stays empty.
+    pub fn make_known(&mut self, slot: LogSlot) {
+        if !self.held(slot).is_opened() {
+            self.ensure_open(slot);
+        }
+    }
+
     /// Removes a log for good. Its id is never used again.
     pub fn delete(&mut self, slot: LogSlot) {
         self.end_return(self.held(slot).log_id, Err(TransferError::Changed));
