@@ -12,9 +12,9 @@ use chronik_messages::{
 };
 use chronik_model::{ErrorCode, Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
-use chronik_storage::log::Mode;
 use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::{SequenceCheck, SequenceError, Sequenced};
+use chronik_storage::log::{Mode, PartitionLog};
 use chronik_storage::store::LogAppend;
 
 use super::Replicas;
@@ -202,6 +202,9 @@ impl Replicas {
                 });
             }
             // Duplicates come before every refusal of a sequence: a batch that is stored must not be reported as refused.
+            if may_be_omitted_retry(log, &sequenced, part) {
+                return Err(ErrorCode::InvalidTimestamp);
+            }
             if self.refuses_new_producers && log.producers.epoch(sequenced.producer_id).is_none() {
                 return Err(ErrorCode::ThrottlingQuotaExceeded);
             }
@@ -330,6 +333,15 @@ impl Replicas {
         queue.park(Parked::Produced(parked));
         None
     }
+}
+
+/// Rule J33. With `LogAppendTime` the log knows the broker's time only, and a client's clock may be ahead of that.
+#[inline]
+fn may_be_omitted_retry(log: &PartitionLog, batch: &Sequenced, part: &ProducePart) -> bool {
+    const MAX_CLOCK_LEAD_MS: i64 = 60_000;
+    let lead_ms = i64::from(part.append_time) * MAX_CLOCK_LEAD_MS;
+    let timestamp_ms = batch.timestamp_ms.saturating_sub(lead_ms);
+    (log.producers).may_have_omitted(batch.producer_id, timestamp_ms)
 }
 
 fn stream_of(part: &ProducePart, topic: TopicKey) -> Option<Stream> {

@@ -9,6 +9,7 @@ mod entry;
 mod forgotten;
 mod idle;
 mod marker_try;
+mod omitted;
 mod packed;
 mod producer;
 #[cfg(test)]
@@ -26,6 +27,8 @@ pub use self::entry::{Entry, RememberedBatch, Unsequenced};
 use self::forgotten::Forgotten;
 use self::idle::{Bounds, IdleProducers};
 pub use self::marker_try::MarkerTry;
+use self::omitted::OMITTED;
+pub use self::omitted::Omitted;
 use self::packed::Packed;
 use self::producer::{Activity, Producer};
 
@@ -182,7 +185,7 @@ impl ProducerTable {
         let may_have_any =
             |block: Bounds| block.first_offset < start && block.first_id <= last_id.0;
         self.retain(may_have_any, |id, producer| {
-            if id > last_id.0 {
+            if id > last_id.0 || id == OMITTED.0 {
                 return true;
             }
             let gone = producer
@@ -267,6 +270,13 @@ impl ProducerTable {
         producer.is_some_and(|it| !it.batches.is_empty())
     }
 
+    /// Whether a marker of this producer is known behind an offset.
+    pub(crate) fn has_marker_behind(&self, producer_id: ProducerId, offset: Offset) -> bool {
+        let is_it = |it: &Unsequenced| it.is_marker && it.last_offset > offset;
+        let producer = self.get(producer_id);
+        producer.is_some_and(|it| it.unsequenced.iter().any(is_it))
+    }
+
     /// The epoch of what this producer wrote last.
     #[must_use]
     pub fn epoch(&self, producer_id: ProducerId) -> Option<ProducerEpoch> {
@@ -297,7 +307,8 @@ impl ProducerTable {
                 transaction_start: start_of(producer_id),
             }
         };
-        self.by_id().map(summary).collect()
+        let clients = self.by_id().filter(|(id, _)| *id != OMITTED);
+        clients.map(summary).collect()
     }
 
     /// Number of producers remembered.

@@ -17,8 +17,8 @@ use super::partition_log::sequenced;
 use super::producers::ProducerTable;
 use super::{EpochHistory, PartitionLog, Segment};
 
-/// Producers in a base: those that wrote last.
-pub const MAX_BASE_PRODUCERS: usize = 1_000;
+/// Producers in a base: those that wrote last. A retry of any other is refused.
+pub const MAX_BASE_PRODUCERS: usize = 10_000;
 
 /// What a replica has to know of the records below an offset, to go on there without them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

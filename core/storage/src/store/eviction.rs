@@ -84,8 +84,10 @@ impl LogStore {
         starts.fit(room / 2);
         let room = room - starts.epochs.pairs().len() * EpochHistory::PAIR_BYTES;
         let mut producers = producers.below(starts.local, producers.len());
+        let mut most = producers.len();
         while producers.to_base().len() > room {
-            producers = producers.below(starts.local, producers.len() * 3 / 4);
+            most = most * 3 / 4;
+            producers = producers.below(starts.local, most);
         }
         self.cut(slot, Offset(i64::MIN), |log| {
             log.reset_to(starts.local);

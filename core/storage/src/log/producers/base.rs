@@ -6,6 +6,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use chronik_model::{Offset, ProducerId};
 
 use super::ProducerTable;
+use super::omitted::{OMITTED, Omitted};
 use super::producer::Producer;
 use crate::codec::{Reader, Truncated};
 use crate::log::BaseError;
@@ -16,7 +17,7 @@ pub const BASE_FORMAT_VERSION: u16 = 1;
 const PRODUCERS_LAYOUT: u16 = 4;
 
 impl ProducerTable {
-    /// The table of a log that ends at `end`, with the `most` producers that wrote last.
+    /// The table of a log that ends at `end`, with the `most` producers that wrote last, and the bounds of the others.
     pub(crate) fn below(&self, end: Offset, most: usize) -> Self {
         let is_below = |offset: &Offset| (Offset::ZERO..end).contains(offset);
         let last_of = |producer: &Producer| {
@@ -31,12 +32,19 @@ impl ProducerTable {
         let mut newest: Vec<_> = active
             .chain(idle)
             .filter_map(|(last, id)| Some((last?, ProducerId(id))))
+            .filter(|(_, id)| *id != OMITTED)
             .collect();
+        let mut omitted = self.omitted();
         if most < newest.len() {
             newest.select_nth_unstable_by_key(most, |it| Reverse(*it));
-            newest.truncate(most);
+            let bounds = |(_, id): (Offset, ProducerId)| Omitted::of(id, &*self.get(id)?);
+            let others = newest.drain(most..).filter_map(bounds);
+            omitted = others.chain(omitted).reduce(Omitted::and);
         }
         let mut table = Self::default();
+        if let Some(omitted) = omitted {
+            table.set_omitted(omitted, end);
+        }
         newest.sort_unstable_by_key(|(_, id)| *id);
         for (_, id) in newest {
             let (known, mut producer) = (self.get(id).expect("it was listed"), Producer::default());
@@ -106,7 +114,8 @@ mod tests {
         let check = |end, most, expected: &[i64]| {
             let entries = table(3, 40).below(Offset(end), most);
             let entries = entries.entries_in(Offset::ZERO..Offset(99));
-            let found: Vec<i64> = entries.iter().map(|it| it.1.last_offset().0).collect();
+            let entries = entries.iter().filter(|it| it.0 != OMITTED);
+            let found: Vec<i64> = entries.map(|it| it.1.last_offset().0).collect();
             assert_eq!(found, expected, "{end} {most}");
         };
         check(0, 9, &[]);

@@ -161,7 +161,7 @@ fn a_base_that_is_refused_changes_nothing() {
 fn a_base_has_the_newest_producers_and_fits_a_frame() {
     let mut leader = LogStore::new(StoreLimits::default(), 1, 1);
     let slot = leader.create(partition(1), "t", tiered(DURABLE));
-    for index in 0..1_500 {
+    for index in 0..10_500 {
         let mut batch = data(index + 3, 0);
         let mut header = BatchMut::new(&mut batch).unwrap();
         header.assign(Offset(2 * index), LeaderEpoch(0));
@@ -169,13 +169,13 @@ fn a_base_has_the_newest_producers_and_fits_a_frame() {
     }
     let log = leader.log(slot).unwrap();
     assert_eq!(log.base_below(log.log_end + 1), None);
-    let (end, base) = (Offset(2_400), log.base_below(Offset(2_400)).unwrap());
+    let (end, base) = (Offset(20_400), log.base_below(Offset(20_400)).unwrap());
     leader.begin_at_base(slot, ZERO..end, &base, None).unwrap();
     let known: Vec<i64> = producers_of(leader.log(slot).unwrap())
         .into_keys()
         .collect();
     assert_eq!(known.len(), MAX_BASE_PRODUCERS);
-    assert_eq!(known, Vec::from_iter(203..1_203));
+    assert_eq!(known, Vec::from_iter(203..10_203));
 
     // Its journal has smaller files than this base.
     let mut small = Replica::with(ZERO, DURABLE);
@@ -186,7 +186,7 @@ fn a_base_has_the_newest_producers_and_fits_a_frame() {
     let before = producers_of(small.log());
     let small = small.restarted();
     assert_eq!(producers_of(small.log()), before);
-    assert!(before.len() > 50 && before.contains_key(&1_202));
+    assert!(before.len() > 50 && before.contains_key(&10_202));
 }
 
 #[test]
