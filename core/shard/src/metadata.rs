@@ -7,8 +7,9 @@ use chronik_controller::{
     LogEnd, MetadataDelta, PartitionImage, PartitionNews, PartitionReport, TopicImage,
 };
 use chronik_messages::{ClusterView, KnownTopics, Message, QuorumInput, ShardId, log_config};
-use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, Now, Offset, TopicPartition};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, Now, Offset, ProducerId, TopicPartition};
 use chronik_storage::LogSlot;
+use chronik_storage::log::producers::Omitted;
 
 use super::following::log_end;
 use super::replicas::{OpenLog, Replicas};
@@ -159,6 +160,7 @@ impl Shard {
         }
         if view.is_current {
             self.cut_as_ordered(topic, log.slot, out);
+            self.replicas.bound_omitted(now, topic, log.slot);
         }
         self.with_tiering(now, out, |it, cx| it.see_replica(partition, log.slot, cx));
         // Views from before the registration of this process are history: their leader epochs may have ended.
@@ -280,6 +282,19 @@ impl Shard {
 }
 
 impl Replicas {
+    /// A producer that a start has lost has an id that was given out by now, unless it is another cluster's (rule J33).
+    fn bound_omitted(&mut self, now: Now, topic: &TopicImage, slot: LogSlot) {
+        let last_id = match topic.mirrored {
+            Some(_) => Omitted::ALL.last_id,
+            None => ProducerId(self.view().image.next_producer_id().0.saturating_sub(1)),
+        };
+        let bounds = Omitted {
+            last_id,
+            timestamp_ms: now.latest_ms(),
+        };
+        self.store.bound_omitted(slot, bounds);
+    }
+
     /// What the controller compares. A stale log counts as empty, so it is elected last.
     pub(crate) fn log_for_election(&self, slot: LogSlot, was_journaled: bool) -> LogEnd {
         if let Some(former) = self.better_former(slot) {

@@ -21,13 +21,14 @@ mod scan;
 mod transactions;
 
 use chronik_model::ids::base64_url;
-use chronik_model::{BrokerEpoch, TopicPartition, mutant};
+use chronik_model::{BrokerEpoch, LogId, TopicPartition, mutant};
 
 use crate::checkpoint::{CHECKPOINT_PATHS, Checkpoint, LogCheckpoint, Vote};
 use crate::disk::{Disk, DiskError, DiskErrorKind, Steady, replace_file};
 use crate::journal::format::ChainLink;
 use crate::journal::replay::{JournalEnd, Replay, ReplayError};
 use crate::journal::ring::{JournalStart, ring_path};
+use crate::log::producers::Omitted;
 use crate::log::{Doubt, Mode, PartitionLog};
 use crate::meta_properties::{META_PROPERTIES_PATH, upgraded};
 use crate::store::TOPICS_DIRECTORY;
@@ -148,9 +149,11 @@ pub fn recover(
     })
 }
 
+/// A scan finds no producers of batches that have left the disk (rule J33).
 fn note_doubt(log: &mut PartitionLog, report: &RecoveryReport) {
-    if report.rebuilt {
+    if report.rebuilt && log.log_id != LogId::METADATA {
         log.doubt = Some(Doubt::Rebuilt);
+        log.producers.set_omitted(Omitted::ALL, log.local_start);
     } else if !report.clean && log.mode == Mode::Unjournaled {
         log.doubt = Some(Doubt::Unsynced);
     }

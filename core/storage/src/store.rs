@@ -193,7 +193,13 @@ impl LogStore {
         );
         // Each start begins an empty journal, which has to be told of the log again before its first append.
         log.note_open_trimmed();
-        self.logs.insert(log)
+        let lacks_file = log.lacks_file;
+        let slot = self.logs.insert(log);
+        if lacks_file {
+            self.repeat_start(slot);
+            self.keep_a_file(slot);
+        }
+        slot
     }
 
     /// Starts a log for a partition that has none. Nothing is written before its first record, or

@@ -106,6 +106,8 @@ pub struct PartitionLog {
     pub cut_in: Option<LeaderEpoch>,
     /// Counts the returns since the process started, so that recovery can tell which of them a checkpoint reflects.
     pub(crate) returns: u32,
+    /// The empty file that names its end has found no space.
+    pub(crate) lacks_file: bool,
     /// What the start of this process could not be sure of.
     pub doubt: Option<Doubt>,
     /// Why the log can not be used, if so.
@@ -159,6 +161,7 @@ impl PartitionLog {
             compaction: CompactionState::default(),
             cut_in: Some(LeaderEpoch::NONE),
             returns: 0,
+            lacks_file: false,
             doubt: None,
             failed: None,
         }

@@ -435,7 +435,7 @@ impl Recovering {
         // If the checkpoints are lost, the name of this empty file tells the log end. A full disk must not stop the start.
         if let Some(path) = missing.map(|file| file.log_path()) {
             match disk.write(&path, 0, &[]) {
-                Err(error) if error.kind == DiskErrorKind::Full => {}
+                Err(error) if error.kind == DiskErrorKind::Full => log.lacks_file = true,
                 written => {
                     written?;
                     unsynced.files.push(path);

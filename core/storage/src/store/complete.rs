@@ -218,8 +218,12 @@ impl LogStore {
             }
             Pending::Superseded => self.removals.end_replaced(),
             Pending::Name { log_id } => {
-                if result.is_err_and(|error| error.kind == DiskErrorKind::Full) {
+                let is_full = result.is_err_and(|error| error.kind == DiskErrorKind::Full);
+                if is_full {
                     self.space.name_failed(log_id);
+                }
+                if let Some(slot) = self.slot_of(log_id) {
+                    self.held_mut(slot).lacks_file = is_full;
                 }
             }
             // Records may have come to the file meanwhile, and those that a failed sync was to write are lost. A file

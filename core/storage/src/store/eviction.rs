@@ -7,7 +7,7 @@ use chronik_model::Offset;
 use super::LogStore;
 use crate::checkpoint::MAX_OFFSET;
 use crate::journal::Operation;
-use crate::log::producers::ProducerTable;
+use crate::log::producers::{Omitted, ProducerTable};
 use crate::log::{Base, BaseError, EpochHistory, LogSlot, Starts};
 
 impl LogStore {
@@ -44,6 +44,15 @@ impl LogStore {
             log.log_start = start;
         } else if is_online && log.failed.is_none() {
             self.delete_records(slot, start, None);
+        }
+    }
+
+    /// A start without checkpoints knows neither the time nor the ids that were given out, and so doubts every producer.
+    /// This narrows that to `bounds`. The next checkpoint stores it.
+    pub fn bound_omitted(&mut self, slot: LogSlot, bounds: Omitted) {
+        let log = self.held_mut(slot);
+        if log.producers.omitted() == Some(Omitted::ALL) {
+            log.producers.set_omitted(bounds, log.local_start);
         }
     }
 

@@ -45,6 +45,16 @@ impl LogStore {
         if log.note_open_trimmed() && log.written_end() < log.log_end {
             self.ensure_open(slot);
         }
+        self.repeat_start(slot);
+    }
+
+    /// While no file names the end of an empty log, the journal does. So a start needs no checkpoint to know it.
+    pub(super) fn repeat_start(&mut self, slot: LogSlot) {
+        let log = self.held(slot);
+        let is_sound = self.offline.is_none() && log.failed.is_none();
+        if log.lacks_file && is_sound && log.unwritten_file().is_some() {
+            self.journal_local_start(slot);
+        }
     }
 
     /// Whether a trim that was asked for is done.
@@ -197,6 +207,12 @@ impl LogStore {
             }
             self.held_mut(slot).roll();
         }
+        self.journal_local_start(slot);
+    }
+
+    /// Journals the local start that the log has, and drops the segments below it.
+    fn journal_local_start(&mut self, slot: LogSlot) {
+        let start = self.held(slot).local_start;
         if self.held(slot).is_evicted() {
             self.evict_below(slot, start);
         } else {
