@@ -24,8 +24,6 @@ pub struct Question {
     pub head: Head,
     /// The transactions that lack a marker in its log, each with the offset of one record. `None` if it begins anew at the base.
     pub unmarked: Option<Vec<(ProducerId, Offset)>>,
-    /// `transaction.max.timeout.ms`. It bounds the search under a root that does not know the longest transaction.
-    pub max_timeout_ms: i64,
 }
 
 /// How the objects of a head end.
@@ -50,10 +48,8 @@ pub fn ending(
         let head = question.head;
         let mut tree = Tree::open(&io, partition, &head).await?;
         let (base, outcomes) = (tree.root.base.clone(), BTreeMap::new());
-        let from = match base.longest_transaction() {
-            Some(offsets) => head.all.end - offsets,
-            None => within_timeout(&mut tree, &head, question.max_timeout_ms).await?,
-        };
+        // Clients choose the timestamps, so under a root of level 1 nothing else bounds a transaction.
+        let from = (base.longest_transaction()).map_or(head.start, |offsets| head.all.end - offsets);
         let unmarked = (question.unmarked).unwrap_or_else(|| of_base(&base.producers));
         let mut ending = Ending { base, outcomes };
         ending.scan(&mut tree, from.max(head.start)).await?;
@@ -122,22 +118,6 @@ async fn look_up(
     let found = transactional(&bytes).find(has_offset);
     let found = found.filter(|it| it.producer_id() == producer_id && !it.is_control());
     Ok(found.map(|it| outcome(it, &aborted)))
-}
-
-/// Where the objects begin that can have a batch of a transaction which reaches the last one. Clients choose the timestamps, so
-/// the first object that seems too old is taken too.
-async fn within_timeout(tree: &mut Tree, head: &Head, timeout_ms: i64) -> Result<Offset, Failure> {
-    let (mut from, mut last_ms) = (head.all.end, None);
-    while from > head.start
-        && let Some(Entry { span, .. }) = unless_lost(tree.find(from - 1).await)?
-        && span.first < from
-    {
-        from = span.first;
-        if span.newest_ms.saturating_add(timeout_ms) < *last_ms.get_or_insert(span.newest_ms) {
-            break;
-        }
-    }
-    Ok(from)
 }
 
 fn transactional(block: &[u8]) -> impl Iterator<Item = BatchHeader> {

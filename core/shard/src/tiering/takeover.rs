@@ -3,12 +3,14 @@
 //!
 //! Only such a leader waits for the store. Until then it answers as a node that does not lead.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use chronik_controller::Cause;
 use chronik_messages::{Leadership, Message, TierNews};
 use chronik_model::batch::{ControlKind, Marker};
 use chronik_model::tier::Head;
-use chronik_model::{LeaderEpoch, Mono, Now, Offset, ProducerId, TopicPartition, mutant};
+use chronik_model::{IntoBTree, LeaderEpoch, Mono, Now, Offset, ProducerId, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::{self, PartitionLog};
 use chronik_tier::Failure;
@@ -95,7 +97,7 @@ impl Tiering {
         // The producers in a root are of no use if the log start has passed it.
         let asks = taking.is_none()
             && head.has_records()
-            && (begins_anew || !cx.replicas.unmarked(slot, &head).is_empty());
+            && (begins_anew || cx.replicas.may_lack_markers(slot, &head));
         match found {
             _ if asks || begins_anew => {
                 tiered.taking = asks.then_some(Taking {
@@ -151,7 +153,6 @@ impl Tiering {
                 let question = Question {
                     head,
                     unmarked: kept.map(|slot| cx.replicas.unmarked(slot, &head)),
-                    max_timeout_ms: cx.replicas.view().broker.transactions.max_timeout_ms,
                 };
                 let news = TierNews::FindBase(Leadership { partition, epoch }, Box::new(question));
                 cx.out.messages.push(Message::Tier(news));
@@ -235,8 +236,12 @@ impl CaughtUp {
             return;
         }
         let log = replicas.held_log(slot);
-        let lacking = replicas.unmarked(slot, &self.head).into_iter();
-        let markers = Vec::from_iter(lacking.filter_map(|it| marker_of(log, it.0, &self.ending)));
+        let known = replicas.unmarked(slot, &self.head).into_iter().map(|it| it.0);
+        let found = self.ending.outcomes.values().map(|it| it.0);
+        let found = found.filter(|it| replicas.writes_markers(slot) && log.lacks_marker_of(it));
+        let lacking: BTreeSet<ProducerId> = known.chain(found.map(|it| it.producer_id())).into_btree();
+        let markers = lacking.into_iter().filter_map(|it| marker_of(log, it, &self.ending));
+        let markers = Vec::from_iter(markers);
         if markers.is_empty() {
             return;
         }
@@ -286,14 +291,29 @@ fn begin_behind(
 }
 
 impl Replicas {
-    /// The transactions that the bucket has decided, and that lack a marker in a log. A mirror gets all markers from its source.
+    /// A mirror gets all markers from its source.
+    fn writes_markers(&self, slot: LogSlot) -> bool {
+        let topic = self.view().image.topic(self.held_log(slot).partition.topic_id);
+        topic.is_some_and(|it| !it.is_mirrored()) && !mutant!(RecoveryWritesNoMarkers)
+    }
+
+    /// The transactions that the bucket has decided, and that a log knows to lack a marker.
     fn unmarked(&self, slot: LogSlot, head: &Head) -> Vec<(ProducerId, Offset)> {
-        let log = self.held_log(slot);
-        let topic = self.view().image.topic(log.partition.topic_id);
-        let is_own = topic.is_some_and(|it| !it.is_mirrored());
-        let mut found = log.unmarked(head.start..head.all.end);
-        found.retain(|_| is_own && !mutant!(RecoveryWritesNoMarkers));
+        let mut found = self.held_log(slot).unmarked(head.start..head.all.end);
+        found.retain(|_| self.writes_markers(slot));
         found
+    }
+
+    /// A log that began at a base need not know every transaction of the bucket. That matters if it was not in sync: after an
+    /// unclean election, which its leader may have left unfinished.
+    fn may_lack_markers(&self, slot: LogSlot, head: &Head) -> bool {
+        let log = self.held_log(slot);
+        let is_alone = self.view().image.partition(log.partition).is_some_and(|it| {
+            let had_no_isr = matches!(it.cause, Cause::Unclean | Cause::BestLog | Cause::Eligible);
+            had_no_isr && it.replicas.len() > 1 && it.elr.is_empty()
+        });
+        let may_not_know = is_alone && head.start < log.local_start && self.writes_markers(slot);
+        may_not_know || !self.unmarked(slot, head).is_empty()
     }
 }
 
@@ -320,16 +340,18 @@ fn marker_of(log: &PartitionLog, producer_id: ProducerId, ending: &Ending) -> Op
         log.open_transactions()
             .any(|it| it.producer_id == producer_id)
     };
-    let kind = match ending.outcomes.get(&producer_id) {
+    let outcome = ending.outcomes.get(&producer_id);
+    let kind = match outcome {
         Some((_, kind)) => *kind,
         // Nothing says that the records on this disk were committed.
         None if is_on_disk() || !log.knows_transactions() => ControlKind::Abort,
         // Compaction has passed the transaction, and leaves only committed records.
         None => ControlKind::Commit,
     };
+    let in_bucket = outcome.map(|it| it.0.producer_epoch());
     Some(Marker {
         producer_id,
-        producer_epoch: log.producers.epoch(producer_id)?,
+        producer_epoch: log.producers.epoch(producer_id).or(in_bucket)?,
         kind,
         coordinator_epoch: log.producers.coordinator_epoch(producer_id).unwrap_or(0),
         transaction_version: 1,

@@ -108,6 +108,17 @@ impl PartitionLog {
         found.into_iter().collect()
     }
 
+    /// Whether the log has no marker behind this batch of a transaction, which only the other tier may have.
+    #[must_use]
+    pub fn lacks_marker_of(&self, batch: &BatchHeader) -> bool {
+        let producer_id = batch.producer_id();
+        let epoch = self.producers.epoch(producer_id);
+        // A producer begins a later epoch only behind the marker.
+        epoch.is_none_or(|it| it == batch.producer_epoch())
+            && !self.producers.has_marker_behind(producer_id, batch.last_offset())
+            && !self.transactions.is_restored(batch.leader_epoch())
+    }
+
     /// Most offsets that ever lay between the first record of a transaction and its marker.
     #[must_use]
     pub const fn longest_transaction(&self) -> i64 {
