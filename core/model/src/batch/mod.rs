@@ -34,6 +34,7 @@ mod patch;
 mod recompress;
 mod record;
 mod refused;
+mod sieve;
 #[cfg(test)]
 mod tests;
 mod times;
@@ -52,6 +53,7 @@ pub use patch::BatchMut;
 pub use recompress::recompress;
 pub use record::{Header, Headers, OwnedRecord, RecordView, Records, each_record, records};
 pub use refused::{Refusal, RefusedRecord, RefusedRecords};
+pub use sieve::{Keyed, each_key, with_chosen};
 pub use times::record_times;
 pub use validate::{
     ProduceRules, RecordsSummary, TimestampRule, ValidatedBatch, check_records, validate_produced,

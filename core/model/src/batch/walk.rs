@@ -228,7 +228,7 @@ struct Across<'s, 'a, T> {
 }
 
 /// What is broken: the record, or what it lies in.
-enum Broken {
+pub(super) enum Broken {
     Record(RecordError),
     Batch(BatchError),
 }
@@ -240,7 +240,7 @@ impl From<RecordError> for Broken {
 }
 
 impl Broken {
-    fn at(self, index: i32) -> BatchError {
+    pub(super) fn at(self, index: i32) -> BatchError {
         match self {
             Self::Record(error) => BatchError::Record { index, error },
             Self::Batch(error) => error,

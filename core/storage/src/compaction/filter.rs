@@ -2,7 +2,7 @@
 
 use chronik_model::batch::{
     self, BatchBuilder, BatchError, BatchHeader, BatchMut, BatchSpec, BatchView, BuildError,
-    RecordView, Records,
+    Keyed, RecordView, Records,
 };
 use chronik_model::compression::{Codec, CompressionError, DecompressLimits, Decompressor};
 use chronik_model::{Offset, mutant};
@@ -29,8 +29,6 @@ pub struct Rules {
 pub enum Remainder {
     /// All of it: the bytes stay as they are.
     Whole,
-    /// The same, as nobody could look through it.
-    Unread,
     /// This, with the offsets of the original.
     Part(Vec<u8>),
     /// Nothing.
@@ -63,26 +61,35 @@ pub fn learn(
         map.cover(last_offset);
         return Ok(true);
     }
-    let Some(records) = records_within_memory(batch, scratch)? else {
-        map.cover(last_offset);
-        return Ok(true);
-    };
-    for record in records {
-        let record = record?;
-        let dirty = record.offset >= from;
-        if let Some(key) = record.key.filter(|_| dirty)
-            && !map.put(key, record.offset)
-        {
-            return Ok(false);
+    let mut has_room = true;
+    let mut look = |record: Keyed<'_>| {
+        let key = record.key.filter(|_| record.offset >= from);
+        has_room = has_room && key.is_none_or(|key| map.put(key, record.offset));
+        if has_room {
+            map.cover(record.offset);
         }
-        map.cover(record.offset);
+    };
+    match records_within_memory(batch, scratch)? {
+        Some(mut records) => records.try_for_each(|it| it.map(|record| look(keyed(&record))))?,
+        None => batch::each_key(batch, scratch, look)?,
     }
-    map.cover(last_offset);
-    Ok(true)
+    if has_room {
+        map.cover(last_offset);
+    }
+    Ok(has_room)
+}
+
+const fn keyed<'a>(record: &RecordView<'a>) -> Keyed<'a> {
+    Keyed {
+        offset: record.offset,
+        timestamp: record.timestamp,
+        key: record.key,
+        has_value: record.value.is_some(),
+    }
 }
 
 /// The records of a batch, unless they are more than [`DecompressLimits::COMPACTION`] allows. Produce refuses such a
-/// batch, so it is older than its topic's policy, or another cluster's. It stays as it is, and so do the tombstones behind it.
+/// batch, so it is older than its topic's policy, or of an earlier release or another cluster. It is read piece by piece.
 fn records_within_memory<'a>(
     batch: &BatchView<'a>,
     scratch: &'a mut Decompressor,
@@ -115,12 +122,12 @@ impl Rules {
             return Ok(Remainder::Whole);
         }
         let Some(records) = records_within_memory(batch, scratch)? else {
-            return Ok(Remainder::Unread);
+            return self.filter_large(map, batch, keep_offsets, scratch);
         };
         let mut kept = Vec::new();
         for record in records {
             let record = record?;
-            if self.stays(map, &header, &record) {
+            if self.stays(map, &header, keyed(&record)) {
                 kept.push(record);
             }
         }
@@ -143,6 +150,24 @@ impl Rules {
         }
         let part = write(spec, &kept, header.last_offset())?;
         Ok(Remainder::Part(part))
+    }
+
+    /// The same for a batch that does not fit the memory. A horizon would change every record, so its own tombstones stay.
+    fn filter_large(
+        &self,
+        map: &OffsetMap,
+        batch: &BatchView<'_>,
+        keep_offsets: bool,
+        scratch: &mut Decompressor,
+    ) -> Result<Remainder, FilterError> {
+        let (header, mut kept) = (batch.header(), 0);
+        let stays = |record: Keyed<'_>| self.stays(map, header, record);
+        batch::each_key(batch, scratch, |record| kept += i32::from(stays(record)))?;
+        match kept {
+            0 => self.without_records(header, keep_offsets),
+            _ if kept == header.record_count() => Ok(Remainder::Whole),
+            _ => Ok(Remainder::Part(batch::with_chosen(batch, scratch, stays)?)),
+        }
     }
 
     /// Decides what is left of a marker. Once its transaction has no batch any more, it stays like a tombstone for
@@ -191,15 +216,15 @@ impl Rules {
 
     /// Whether a record is the newest of its key, and no tombstone whose time is over. Records that
     /// the map does not cover stay; those without a key have no place in a compacted log.
-    fn stays(&self, map: &OffsetMap, header: &BatchHeader, record: &RecordView<'_>) -> bool {
+    fn stays(&self, map: &OffsetMap, header: &BatchHeader, record: Keyed<'_>) -> bool {
         if record.offset > map.covered() {
             return true;
         }
         let Some(key) = record.key else { return false };
         let newest = map.get(key).is_none_or(|newest| record.offset >= newest);
         let horizon = header.delete_horizon_ms();
-        let expired = horizon.is_some_and(|it| self.is_over(it)) && !map.has_passed_unread();
-        newest && (record.value.is_some() || !expired) && !mutant!(CompactionDropsNewest)
+        let expired = horizon.is_some_and(|it| self.is_over(it));
+        newest && (record.has_value || !expired) && !mutant!(CompactionDropsNewest)
     }
 
     /// Decides what is left of a batch of which no record stays.
@@ -312,7 +337,7 @@ mod tests {
     /// Offsets of what is left.
     fn left(original: &[u8], remainder: &Remainder) -> Option<Vec<i64>> {
         let bytes = match remainder {
-            Remainder::Whole | Remainder::Unread => original,
+            Remainder::Whole => original,
             Remainder::Part(bytes) => bytes,
             Remainder::Nothing => return None,
         };
@@ -340,19 +365,20 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_that_unpacks_to_too_much_stays_whole_and_holds_up_nobody() {
+    fn a_batch_that_unpacks_to_too_much_is_compacted_piece_by_piece() {
         let record = format!("a={}", "0".repeat(65 << 20));
         let spec = BatchSpec {
             codec: Codec::Zstd,
             ..BatchSpec::default()
         };
-        let original = batch(spec, &[&record]);
+        let original = batch(spec, &["b=1", &record, "c", "b=2"]);
         let mut map = OffsetMap::new(10, 1000, 0);
         let view = verify(&original).unwrap();
         let learned = learn(&mut map, &view, Offset(0), &mut Decompressor::new());
-        assert_eq!((learned, map.covered()), (Ok(true), Offset(10)));
+        assert_eq!((learned, map.get(b"b")), (Ok(true), Some(Offset(13))));
         assert!(map.put(b"a", Offset(50)));
-        assert_eq!(filter(&map, &original, false), Remainder::Unread);
+        let found = left(&original, &filter(&map, &original, false));
+        assert_eq!(found, Some(vec![12, 13]));
     }
 
     #[test]

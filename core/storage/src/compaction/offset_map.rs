@@ -32,7 +32,6 @@ pub struct OffsetMap {
     used: usize,
     seed: u64,
     covered: Offset,
-    passed_unread: bool,
 }
 
 impl OffsetMap {
@@ -47,7 +46,6 @@ impl OffsetMap {
             used: 0,
             seed,
             covered: Offset(i64::MIN),
-            passed_unread: false,
         }
     }
 
@@ -93,17 +91,6 @@ impl OffsetMap {
     /// All keys up to `offset` are known.
     pub fn cover(&mut self, offset: Offset) {
         self.covered = self.covered.max(offset);
-    }
-
-    /// Notes that records stay whose keys nobody has looked at.
-    pub const fn pass_unread(&mut self) {
-        self.passed_unread = true;
-    }
-
-    /// Whether such records stay: a tombstone behind them may be for one.
-    #[must_use]
-    pub const fn has_passed_unread(&self) -> bool {
-        self.passed_unread
     }
 
     /// Number of keys.

@@ -146,10 +146,6 @@ impl Step {
                 self.transactions.note(header, left != Remainder::Nothing);
                 match left {
                     Remainder::Whole => kept.push(bytes()),
-                    Remainder::Unread => {
-                        self.map.pass_unread();
-                        kept.push(bytes())
-                    }
                     Remainder::Part(part) => kept.push(part.into()),
                     Remainder::Nothing => Ok(()),
                 }
@@ -241,6 +237,6 @@ mod tests {
         };
         check(b"small", &[]);
         // This is too large to be unpacked in memory.
-        check(&vec![0; 65 << 20], &[10, 11]);
+        check(&vec![0; 65 << 20], &[]);
     }
 }
