@@ -115,6 +115,8 @@ def test_every_live_key_has_a_probe(one: Loaded):
     called_live = {key for key in called_live if not key.startswith("ssl.")}
     # This one needs a clock that leaps: cluster/test_wrong_clocks.py changes it.
     called_live.remove("chronik.clock.confirmed.ms")
+    # This one needs a record that no coordinator writes: crash/test_unreadable_state.py changes it.
+    called_live.remove("chronik.coordinator.skip.until.ms")
     assert called_live == {key for probe in PROBES for key in probe.keys}
 
 

@@ -19,6 +19,7 @@ mod share_state;
 #[cfg(test)]
 mod tests;
 mod transactions;
+mod unreadable;
 mod written;
 
 use std::collections::BTreeMap;
@@ -41,6 +42,7 @@ use super::{Shard, ShardConfig, ShardOutputs};
 pub(crate) use groups::Look;
 pub use groups::{GroupCursor, ShareCursor, ShareStatus};
 use load::Reading;
+use unreadable::Unreadable;
 use written::Written;
 
 /// The coordinators of one shard, with one host for each kind.
@@ -166,6 +168,7 @@ struct Hosted<C> {
     /// No parked reply times out before this.
     expire_at: Option<Mono>,
     written: Written,
+    unreadable: Unreadable,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

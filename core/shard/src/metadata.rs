@@ -269,7 +269,11 @@ impl Shard {
     }
 
     /// Ends all that this shard does with the log of a partition, which stays in the store.
-    fn close_replica(&mut self, partition: TopicPartition, out: &mut ShardOutputs) -> Option<LogSlot> {
+    fn close_replica(
+        &mut self,
+        partition: TopicPartition,
+        out: &mut ShardOutputs,
+    ) -> Option<LogSlot> {
         let slot = self.replicas.close_log(partition)?;
         assert!(!self.metadata.is_in(slot), "the metadata log is no replica");
         self.resign(partition, ErrorCode::UnknownTopicOrPartition, out);

@@ -13,9 +13,7 @@ use chronik_controller::TopicImage;
 use chronik_memory::InFlight;
 use chronik_messages::setbacks::Setbacks;
 use chronik_messages::{ClusterView, log_config};
-use chronik_model::{
-    ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
-};
+use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use chronik_storage::journal::frame::WritingFrame;
 use chronik_storage::log::{Mode, PartitionLog};
 use chronik_storage::store::DELETION_UNDERWAY;

@@ -28,7 +28,11 @@ impl Shard {
         report.resigned += self.heirs().len() as u64;
         let room = MOST_HANGING.saturating_sub(report.hanging.len());
         (report.hanging).extend(self.replicas.hanging_transactions(now).take(room));
-        let former = self.replicas.former_logs().filter(|it| it.local_bytes() > 0);
+        (self.coordinators).add_stopped(&self.replicas, &mut report.stopped_coordinators);
+        let former = self
+            .replicas
+            .former_logs()
+            .filter(|it| it.local_bytes() > 0);
         let room = MOST_FAILED.saturating_sub(report.former_logs.len());
         (report.former_logs).extend(former.take(room).map(|it| it.directory.to_string()));
         for (_, slot) in self.replicas.held() {

@@ -8,7 +8,7 @@ use serde::Serialize;
 use chronik_model::IntoBTree;
 
 use crate::mirrors::MirrorStatus;
-use crate::report::{ShardsReport, Vitals};
+use crate::report::{ShardsReport, StoppedCoordinator, Vitals};
 use crate::status::{Blocker, ClusterStatus, Node, Partitions, Reason, list};
 
 const SLOW_SYNC_P50_US: u64 = 10_000;
@@ -128,6 +128,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         if let Some(report) = &node.report {
             findings.extend(machine(node.id, report.vitals));
             findings.extend(given_up(node.id, &report.shards));
+            findings.extend(report.shards.stopped_coordinators.iter().map(of_stopped));
             findings.extend(former_logs(node.id, &report.shards));
             findings.extend(report.shards.unconfirmed_leap_ms.map(leap));
         }
@@ -355,6 +356,20 @@ fn given_up(id: Node, shards: &ShardsReport) -> impl Iterator<Item = Finding> {
         )
     });
     compaction.into_iter().chain(queues)
+}
+
+fn of_stopped(it: &StoppedCoordinator) -> Finding {
+    Finding::problem(
+        "replicas",
+        format!(
+            "the coordinator of {} answers nobody: {}",
+            it.partition, it.problem
+        ),
+        format!(
+            "`chronik config set --broker-default chronik.coordinator.skip.until.ms={}` goes on without what such records say. Then check the offsets of your groups, and your open transactions.",
+            it.written_ms
+        ),
+    )
 }
 
 fn former_logs(id: Node, shards: &ShardsReport) -> Option<Finding> {

@@ -44,7 +44,9 @@ pub use remote::{
     BadObject, Gap, HeldBack, MOST_NAMED, OtherOwner, RemoteStatus, RemoteTopic, StoreRequests,
     findings as examine_remote,
 };
-pub use report::{Backlog, Frozen, Pace, RaftReport, Report, ShardsReport, Vitals};
+pub use report::{
+    Backlog, Frozen, Pace, RaftReport, Report, ShardsReport, StoppedCoordinator, Vitals,
+};
 pub use rights::{MOST_CALLERS, RightsReport, findings as examine_rights};
 pub use status::{
     Blocker, ClusterStatus, Election, Node, NodeState, NodeStatus, Partitions, Question,

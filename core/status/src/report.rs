@@ -146,6 +146,9 @@ pub struct ShardsReport {
     /// The directories of the first logs that are kept until their replicas are copied anew.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_logs: Vec<String>,
+    /// Coordinators that answer nobody, because they can not read a record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub stopped_coordinators: Vec<StoppedCoordinator>,
     /// Logs that compaction has given up until the next start, because it can not read them.
     #[serde(default, skip_serializing_if = "is_default")]
     pub uncleanable_logs: u64,
@@ -165,6 +168,17 @@ pub struct ShardsReport {
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// See [`ShardsReport::stopped_coordinators`].
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoppedCoordinator {
+    /// Its partition, as `topic-index`.
+    pub partition: String,
+    /// What is wrong with the newest such record.
+    pub problem: String,
+    /// When that was written, in ms since 1970.
+    pub written_ms: i64,
 }
 
 /// What a follower lacks of some partitions.

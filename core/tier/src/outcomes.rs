@@ -49,7 +49,8 @@ pub fn ending(
         let mut tree = Tree::open(&io, partition, &head).await?;
         let (base, outcomes) = (tree.root.base.clone(), BTreeMap::new());
         // Clients choose the timestamps, so under a root of level 1 nothing else bounds a transaction.
-        let from = (base.longest_transaction()).map_or(head.start, |offsets| head.all.end - offsets);
+        let from =
+            (base.longest_transaction()).map_or(head.start, |offsets| head.all.end - offsets);
         let unmarked = (question.unmarked).unwrap_or_else(|| of_base(&base.producers));
         let mut ending = Ending { base, outcomes };
         ending.scan(&mut tree, from.max(head.start)).await?;

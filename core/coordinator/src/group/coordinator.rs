@@ -113,7 +113,8 @@ impl Coordinator for GroupCoordinator {
         {
             return Ok(());
         }
-        self.groups.apply(record, written_ms, &mut self.timers)
+        self.groups.apply(record, written_ms, &mut self.timers);
+        Ok(())
     }
 
     fn replay_pending(&mut self, producer_id: ProducerId, record: &Record) -> Result<(), String> {

@@ -145,15 +145,12 @@ impl Groups {
     }
 
     /// Takes in a record that was written at that time, in ms. It may make a group, or remove one.
-    ///
-    /// # Errors
-    /// A group of another protocol is in its place.
     pub(super) fn apply(
         &mut self,
         record: CoordinatorRecord,
         written_ms: i64,
         timers: &mut Timers,
-    ) -> Result<(), String> {
+    ) {
         match record {
             CoordinatorRecord::OffsetCommit {
                 group_id,
@@ -170,54 +167,45 @@ impl Groups {
             CoordinatorRecord::Share(ShareRecord { group_id, change }) => {
                 let is_of_epoch = matches!(change, ShareChange::Epoch(_));
                 let effect = Effect::of(change.is_tombstone(), is_of_epoch);
-                if let Some(group) = self.subject(&group_id, effect, ShareGroup::new, timers)? {
+                if let Some(group) = self.subject(&group_id, effect, ShareGroup::new, timers) {
                     group.apply(change, written_ms, timers);
                 }
             }
             CoordinatorRecord::Streams(group_id, change) => {
                 let is_of_epoch = matches!(change, StreamsChange::Epoch(_));
                 let effect = Effect::of(change.is_tombstone(), is_of_epoch);
-                if let Some(group) = self.subject(&group_id, effect, StreamsGroup::new, timers)? {
+                if let Some(group) = self.subject(&group_id, effect, StreamsGroup::new, timers) {
                     group.apply(change, written_ms, timers);
                 }
             }
             CoordinatorRecord::Consumer(ConsumerRecord { group_id, change }) => {
                 let is_of_epoch = matches!(change, ConsumerChange::Epoch(_));
                 let effect = Effect::of(change.is_tombstone(), is_of_epoch);
-                if let Some(group) = self.subject(&group_id, effect, ConsumerGroup::new, timers)? {
+                if let Some(group) = self.subject(&group_id, effect, ConsumerGroup::new, timers) {
                     group.apply(change, written_ms, timers);
                 }
             }
         }
-        Ok(())
     }
 
     /// The `G` that has to take in a record with that effect, if anything is left to do. `new` makes a missing one.
     ///
-    /// # Errors
-    /// A group of another protocol is in its place.
+    /// A group of another protocol gives way: compaction may have overtaken the load, and removed its tombstones.
     fn subject<G: Group>(
         &mut self,
         group_id: &Arc<str>,
         effect: Effect,
         new: fn(Arc<str>) -> G,
         timers: &mut Timers,
-    ) -> Result<Option<&mut G>, String> {
-        if self.of::<G>(group_id).is_none() {
-            if effect != Effect::Sets {
-                return Ok(None);
-            }
-            // A group that only keeps offsets gives way: it need not have a record to remove.
-            if self.get(group_id).and_then(Group::protocol_type).is_some() {
-                let type_name = new(Arc::clone(group_id)).type_name();
-                return Err(format!("group {group_id} is not a {type_name} group"));
-            }
+    ) -> Option<&mut G> {
+        if self.of::<G>(group_id).is_none() && effect != Effect::Sets {
+            return None;
         }
         if effect == Effect::RemovesGroup {
             self.forget(group_id, timers);
-            return Ok(None);
+            return None;
         }
-        Ok(Some(self.make(group_id, new, timers)))
+        Some(self.make(group_id, new, timers))
     }
 
     /// The id as its group has it. If there is no such group, one is made that only keeps offsets.

@@ -39,6 +39,8 @@ pub struct BrokerConfig {
     pub log_retention_check_interval_ms: i64,
     /// A time that the operator says has come, in ms since 1970.
     pub clock_confirmed_ms: i64,
+    /// Coordinators go on without the unreadable records up to this time, in ms since 1970.
+    pub skip_unreadable_ms: i64,
     /// Memory budget of the process in bytes.
     pub memory_bytes: u64,
     /// Bytes of metadata records behind which the metadata is written down as a whole.
@@ -262,6 +264,7 @@ impl BrokerConfig {
             log_cleaner_threads: broker.number("log.cleaner.threads"),
             log_retention_check_interval_ms: broker.number("log.retention.check.interval.ms"),
             clock_confirmed_ms: broker.number("chronik.clock.confirmed.ms"),
+            skip_unreadable_ms: broker.number("chronik.coordinator.skip.until.ms"),
             memory_bytes: broker.number("chronik.memory.bytes"),
             metadata_snapshot_bytes: broker
                 .number("metadata.log.max.record.bytes.between.snapshots"),

@@ -51,7 +51,7 @@ impl Form<'_> {
         match self {
             // Level 4, which is not released.
             Self::Field("continued offset" | "replica limit") => FOUR,
-            Self::Field("deleted producers") => FOUR,
+            Self::Field("deleted producers") | Self::Key("chronik.coordinator.skip.until.ms") => FOUR,
             Self::Field("group topics") => FOUR,
             Self::Field("offset gap" | "share states") => FOUR,
             Self::Field("share extension") | Self::Tag(78, 10_001) => FOUR,

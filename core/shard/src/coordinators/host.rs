@@ -10,6 +10,7 @@ use chronik_storage::LogSlot;
 use chronik_storage::store::StoreError;
 
 use super::append::append_records;
+use super::unreadable::Unreadable;
 use super::written::Written;
 use super::{Asked, Context, CoordinatorRequest, Host, Hosted, Kind, State};
 use crate::parked::{Parked, ParkedAnswer};
@@ -52,7 +53,7 @@ impl<C: Kind> Host<C> {
     }
 
     /// Puts a coordinator without state in the place of the one that is there, if there is one.
-    fn start(&mut self, slot: LogSlot, cx: &mut Context<'_>) {
+    pub(super) fn start(&mut self, slot: LogSlot, cx: &mut Context<'_>) {
         let (log, partition) = (cx.replicas.held_log(slot), cx.replicas.led(slot));
         let (start, end) = (log.log_start, log.log_end);
         assert!(
@@ -79,6 +80,7 @@ impl<C: Kind> Host<C> {
             // Parked replies outlive a reload.
             expire_at: self.hosted.get(&slot).and_then(|old| old.expire_at),
             written: Written::new(end),
+            unreadable: Unreadable::default(),
         };
         self.hosted.insert(slot, hosted);
     }
@@ -133,13 +135,18 @@ impl<C: Kind> Host<C> {
             .led_slot(partition)
             .ok_or(ErrorCode::NotCoordinator)?;
         let hosted = self.hosted.get(&slot);
-        let Hosted { state, machine, .. } = hosted.ok_or(ErrorCode::NotCoordinator)?;
+        let hosted = hosted.ok_or(ErrorCode::NotCoordinator)?;
+        let Hosted { state, machine, .. } = hosted;
         match state {
             State::Ready if self.full.iter().any(|kind| machine.adds(request, *kind)) => {
                 Err(ErrorCode::PolicyViolation)
             }
             State::Loading { .. } if !mutant!(AnswersBeforeLoaded) => {
                 Err(ErrorCode::CoordinatorLoadInProgress)
+            }
+            // A list would silently lack what this partition has.
+            State::Failed if hosted.unreadable.newest().is_some() => {
+                Err(ErrorCode::CoordinatorNotAvailable)
             }
             // Other partitions are there, and who asks for all that there is passes over this one.
             State::Failed

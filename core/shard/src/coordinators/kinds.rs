@@ -4,10 +4,12 @@ use chronik_controller::MetadataDelta;
 use chronik_coordinator::Coordinator;
 use chronik_model::usage::{StateKind, StateUsage};
 use chronik_model::{Mono, Now};
+use chronik_status::StoppedCoordinator;
 use chronik_storage::LogSlot;
 
 use super::{Coordinating, Coordinators, Kind};
 use crate::reads::ReadResult;
+use crate::replicas::Replicas;
 
 /// The list of kinds: evaluates `$body` for the host of each, in this order, and gives the results as an array.
 macro_rules! each_kind {
@@ -53,6 +55,11 @@ impl Coordinators {
         counted.contains(&true)
     }
 
+    /// Adds those that have stopped at a record.
+    pub(crate) fn add_stopped(&self, replicas: &Replicas, found: &mut Vec<StoppedCoordinator>) {
+        each_kind!(self, |host| found.extend(host.stopped(replicas)));
+    }
+
     pub(crate) fn refuse_more_of(&mut self, full: &[StateKind]) {
         each_kind!(self, |host| full.clone_into(&mut host.full));
     }
@@ -82,6 +89,7 @@ impl Coordinating<'_> {
     /// New metadata, on which the partitions have acted.
     pub(crate) fn see_view(mut self, now: Now, delta: &MetadataDelta) {
         let cx = &mut self.cx;
+        each_kind!(self.all, |host| host.load_if_skipping(now, cx));
         each_kind!(self.all, |host| Kind::see_view(host, now, delta, cx));
     }
 

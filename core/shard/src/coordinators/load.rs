@@ -13,7 +13,6 @@ use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
 
 use super::{Context, Host, Hosted, Kind, State};
-use crate::ShardOutputs;
 use crate::reads::ReadResult;
 
 /// Bytes that one read asks for.
@@ -149,6 +148,9 @@ impl<C: Kind> Host<C> {
     }
 
     fn end_load(&mut self, now: Now, slot: LogSlot, cx: &mut Context<'_>) {
+        if self.stops_at_unreadable(slot, cx) {
+            return;
+        }
         let view = Arc::clone(cx.replicas.view());
         let hosted = self.get_mut(slot);
         assert!(
@@ -182,7 +184,7 @@ impl<C: Kind> Host<C> {
         for batch in batches(bytes) {
             let replayed = batch
                 .map_err(|error| error.to_string())
-                .and_then(|batch| replay_batch(hosted, &batch, &mut scratch, cx.out));
+                .and_then(|batch| replay_batch(hosted, &batch, &mut scratch));
             problem = problem.or_else(|| replayed.err());
         }
         hosted.state = State::Loading { next, end };
@@ -191,7 +193,7 @@ impl<C: Kind> Host<C> {
         }
     }
 
-    fn fail_load(&mut self, slot: LogSlot, problem: &str, cx: &mut Context<'_>) {
+    pub(super) fn fail_load(&mut self, slot: LogSlot, problem: &str, cx: &mut Context<'_>) {
         self.get_mut(slot).state = State::Failed;
         let partition = cx.replicas.led(slot);
         let (topic, index) = (C::TOPIC, partition.partition.partition.0);
@@ -208,13 +210,11 @@ impl<C> Hosted<C> {
     }
 }
 
-/// Replays one batch. Records that say nothing to this version are skipped with a line each; a batch
-/// whose records can not be taken apart is an error.
+/// Replays one batch. One whose records can not be taken apart is an error.
 fn replay_batch<C: Kind>(
     hosted: &mut Hosted<C>,
     batch: &BatchView<'_>,
     scratch: &mut Decompressor,
-    out: &mut ShardOutputs,
 ) -> Result<(), String> {
     let header = batch.header();
     let found = records(batch, scratch, DecompressLimits::default());
@@ -230,7 +230,7 @@ fn replay_batch<C: Kind>(
         }
         // A record without a key is about nothing.
         let Some(key) = record.key else { continue };
-        let written_ms = record.timestamp;
+        let (offset, written_ms) = (record.offset, record.timestamp);
         let record = Record {
             key: Bytes::copy_from_slice(key),
             value: record.value.map(Bytes::copy_from_slice),
@@ -240,9 +240,13 @@ fn replay_batch<C: Kind>(
         } else {
             hosted.machine.replay(&record, written_ms)
         };
-        if let Err(error) = replayed {
-            out.warnings
-                .push(format!("{}: a record was skipped: {error}", C::TOPIC));
+        match replayed {
+            // The transaction may be aborted.
+            Ok(()) if header.is_transactional() => {}
+            // What it deletes could not be read either.
+            Err(_) if record.value.is_none() => hosted.unreadable.supersede(&record.key),
+            Ok(()) => hosted.unreadable.supersede(&record.key),
+            Err(reason) => (hosted.unreadable).note(record.key, (offset, written_ms), &reason),
         }
     }
     Ok(())

@@ -10,7 +10,9 @@ use chronik_controller::Cause;
 use chronik_messages::{Leadership, Message, TierNews};
 use chronik_model::batch::{ControlKind, Marker};
 use chronik_model::tier::Head;
-use chronik_model::{IntoBTree, LeaderEpoch, Mono, Now, Offset, ProducerId, TopicPartition, mutant};
+use chronik_model::{
+    IntoBTree, LeaderEpoch, Mono, Now, Offset, ProducerId, TopicPartition, mutant,
+};
 use chronik_storage::LogSlot;
 use chronik_storage::log::{self, PartitionLog};
 use chronik_tier::Failure;
@@ -236,11 +238,17 @@ impl CaughtUp {
             return;
         }
         let log = replicas.held_log(slot);
-        let known = replicas.unmarked(slot, &self.head).into_iter().map(|it| it.0);
+        let known = replicas
+            .unmarked(slot, &self.head)
+            .into_iter()
+            .map(|it| it.0);
         let found = self.ending.outcomes.values().map(|it| it.0);
         let found = found.filter(|it| replicas.writes_markers(slot) && log.lacks_marker_of(it));
-        let lacking: BTreeSet<ProducerId> = known.chain(found.map(|it| it.producer_id())).into_btree();
-        let markers = lacking.into_iter().filter_map(|it| marker_of(log, it, &self.ending));
+        let lacking: BTreeSet<ProducerId> =
+            known.chain(found.map(|it| it.producer_id())).into_btree();
+        let markers = lacking
+            .into_iter()
+            .filter_map(|it| marker_of(log, it, &self.ending));
         let markers = Vec::from_iter(markers);
         if markers.is_empty() {
             return;
@@ -293,7 +301,10 @@ fn begin_behind(
 impl Replicas {
     /// A mirror gets all markers from its source.
     fn writes_markers(&self, slot: LogSlot) -> bool {
-        let topic = self.view().image.topic(self.held_log(slot).partition.topic_id);
+        let topic = self
+            .view()
+            .image
+            .topic(self.held_log(slot).partition.topic_id);
         topic.is_some_and(|it| !it.is_mirrored()) && !mutant!(RecoveryWritesNoMarkers)
     }
 
@@ -308,10 +319,15 @@ impl Replicas {
     /// unclean election, which its leader may have left unfinished.
     fn may_lack_markers(&self, slot: LogSlot, head: &Head) -> bool {
         let log = self.held_log(slot);
-        let is_alone = self.view().image.partition(log.partition).is_some_and(|it| {
-            let had_no_isr = matches!(it.cause, Cause::Unclean | Cause::BestLog | Cause::Eligible);
-            had_no_isr && it.replicas.len() > 1 && it.elr.is_empty()
-        });
+        let is_alone = self
+            .view()
+            .image
+            .partition(log.partition)
+            .is_some_and(|it| {
+                let had_no_isr =
+                    matches!(it.cause, Cause::Unclean | Cause::BestLog | Cause::Eligible);
+                had_no_isr && it.replicas.len() > 1 && it.elr.is_empty()
+            });
         let may_not_know = is_alone && head.start < log.local_start && self.writes_markers(slot);
         may_not_know || !self.unmarked(slot, head).is_empty()
     }

@@ -36,6 +36,7 @@ const CLUSTER: &[Row<World>] = &[
     (|it| it.node(3).shards.offline = Some("EIO".into()), Problem, "disk", "offline: EIO", "replace its disk"),
     (|it| it.node(3).shards.failed_logs = 2, Problem, "disk", "logs have failed", "replace its disk"),
     (|it| it.node(3).shards.former_logs.push("topics/t-0.1".into()), Warning, "replicas", "in sync: topics/t-0.1", "cluster elect"),
+    (|it| it.node(3).shards.stopped_coordinators.push(StoppedCoordinator::default()), Problem, "replicas", "answers nobody", "skip.until.ms=0"),
     (|it| it.node(3).starved_seconds = Some(11), Problem, "memory", "waited for memory", "chronik.memory.bytes"),
     (|it| it.node(3).state.push(full_state()), Problem, "memory", "5 groups", "chronik.memory.state.bytes"),
     (|it| it.node(3).shards.uncleanable_logs = 2, Warning, "compaction", "stopped compacting 2", "restart"),

@@ -1,8 +1,8 @@
 //! What compaction leaves of a record batch.
 
 use chronik_model::batch::{
-    self, BatchBuilder, BatchError, BatchHeader, BatchMut, BatchSpec, BatchView, BuildError,
-    Keyed, RecordView, Records,
+    self, BatchBuilder, BatchError, BatchHeader, BatchMut, BatchSpec, BatchView, BuildError, Keyed,
+    RecordView, Records,
 };
 use chronik_model::compression::{Codec, CompressionError, DecompressLimits, Decompressor};
 use chronik_model::{Offset, mutant};

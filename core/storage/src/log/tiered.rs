@@ -115,7 +115,9 @@ impl PartitionLog {
         let epoch = self.producers.epoch(producer_id);
         // A producer begins a later epoch only behind the marker.
         epoch.is_none_or(|it| it == batch.producer_epoch())
-            && !self.producers.has_marker_behind(producer_id, batch.last_offset())
+            && !self
+                .producers
+                .has_marker_behind(producer_id, batch.last_offset())
             && !self.transactions.is_restored(batch.leader_epoch())
     }
 

@@ -113,7 +113,9 @@ mod tests {
         assert_eq!(table.below(Offset(9), 9).omitted(), None);
         // A base of a base, by way of its bytes.
         let bytes = table.below(Offset(9), 4).to_base();
-        let base = ProducerTable::from_base(&bytes).unwrap().below(Offset(9), 4);
+        let base = ProducerTable::from_base(&bytes)
+            .unwrap()
+            .below(Offset(9), 4);
         let refuses = |index, at_ms| base.may_have_omitted(ProducerId(first_id + index), at_ms);
         assert!((0..5).all(|index| refuses(index, 100 + index)));
         assert!(!refuses(4, 105) && !refuses(5, 100) && !refuses(99, 0));
