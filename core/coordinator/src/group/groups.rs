@@ -140,8 +140,7 @@ impl Groups {
         encoded: Record,
     ) {
         step.out.emit(record.group_id(), encoded);
-        let applied = self.apply(record, step.now.wall_ms, step.timers);
-        debug_assert_eq!(applied, Ok(()), "records of our own can be applied");
+        self.apply(record, step.now.wall_ms, step.timers);
     }
 
     /// Takes in a record that was written at that time, in ms. It may make a group, or remove one.

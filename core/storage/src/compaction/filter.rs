@@ -29,6 +29,9 @@ pub struct Rules {
 pub enum Remainder {
     /// All of it: the bytes stay as they are.
     Whole,
+    /// The same for a large batch that this compaction has not learned. Earlier releases passed over such a batch, so the
+    /// tombstones for its keys may be in the clean part. They stay until a compaction has learned from there on.
+    Unlearned,
     /// This, with the offsets of the original.
     Part(Vec<u8>),
     /// Nothing.
@@ -57,6 +60,7 @@ pub fn learn(
     scratch: &mut Decompressor,
 ) -> Result<bool, BatchError> {
     let last_offset = batch.header().last_offset();
+    map.begin_at(from);
     if last_offset < from || has_own_rules(batch.header()) {
         map.cover(last_offset);
         return Ok(true);
@@ -165,6 +169,7 @@ impl Rules {
         batch::each_key(batch, scratch, |record| kept += i32::from(stays(record)))?;
         match kept {
             0 => self.without_records(header, keep_offsets),
+            _ if !map.has_learned(header.base_offset()) => Ok(Remainder::Unlearned),
             _ if kept == header.record_count() => Ok(Remainder::Whole),
             _ => Ok(Remainder::Part(batch::with_chosen(batch, scratch, stays)?)),
         }
@@ -223,7 +228,7 @@ impl Rules {
         let Some(key) = record.key else { return false };
         let newest = map.get(key).is_none_or(|newest| record.offset >= newest);
         let horizon = header.delete_horizon_ms();
-        let expired = horizon.is_some_and(|it| self.is_over(it));
+        let expired = horizon.is_some_and(|it| self.is_over(it)) && map.unlearned().is_none();
         newest && (record.has_value || !expired) && !mutant!(CompactionDropsNewest)
     }
 
@@ -337,7 +342,7 @@ mod tests {
     /// Offsets of what is left.
     fn left(original: &[u8], remainder: &Remainder) -> Option<Vec<i64>> {
         let bytes = match remainder {
-            Remainder::Whole => original,
+            Remainder::Whole | Remainder::Unlearned => original,
             Remainder::Part(bytes) => bytes,
             Remainder::Nothing => return None,
         };
@@ -379,6 +384,8 @@ mod tests {
         assert!(map.put(b"a", Offset(50)));
         let found = left(&original, &filter(&map, &original, false));
         assert_eq!(found, Some(vec![12, 13]));
+        let later = self::map(&[("a", 50)]);
+        assert_eq!(filter(&later, &original, false), Remainder::Unlearned);
     }
 
     #[test]

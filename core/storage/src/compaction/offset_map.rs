@@ -32,6 +32,8 @@ pub struct OffsetMap {
     used: usize,
     seed: u64,
     covered: Offset,
+    first: Option<Offset>,
+    unlearned: Option<Offset>,
 }
 
 impl OffsetMap {
@@ -46,6 +48,8 @@ impl OffsetMap {
             used: 0,
             seed,
             covered: Offset(i64::MIN),
+            first: None,
+            unlearned: None,
         }
     }
 
@@ -91,6 +95,28 @@ impl OffsetMap {
     /// All keys up to `offset` are known.
     pub fn cover(&mut self, offset: Offset) {
         self.covered = self.covered.max(offset);
+    }
+
+    /// Keys are learned from this offset on.
+    pub const fn begin_at(&mut self, offset: Offset) {
+        self.first = Some(offset);
+    }
+
+    /// Whether the keys were learned from this offset on, or from before it.
+    #[must_use]
+    pub fn has_learned(&self, offset: Offset) -> bool {
+        self.first.is_some_and(|first| first <= offset)
+    }
+
+    /// Notes that a batch stays whose keys may never have been learned.
+    pub fn pass_unlearned(&mut self, base_offset: Offset) {
+        self.unlearned.get_or_insert(base_offset);
+    }
+
+    /// Where the first such batch begins. A tombstone behind it may be for one of its records.
+    #[must_use]
+    pub const fn unlearned(&self) -> Option<Offset> {
+        self.unlearned
     }
 
     /// Number of keys.

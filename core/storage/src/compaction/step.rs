@@ -146,6 +146,10 @@ impl Step {
                 self.transactions.note(header, left != Remainder::Nothing);
                 match left {
                     Remainder::Whole => kept.push(bytes()),
+                    Remainder::Unlearned => {
+                        self.map.pass_unlearned(header.base_offset());
+                        kept.push(bytes())
+                    }
                     Remainder::Part(part) => kept.push(part.into()),
                     Remainder::Nothing => Ok(()),
                 }

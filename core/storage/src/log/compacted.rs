@@ -1,5 +1,7 @@
 //! What a log knows of its own compaction; [`crate::compaction`] does it.
 
+use std::ops::Range;
+
 use chronik_model::{Mono, Offset};
 
 use super::SegmentId;
@@ -22,6 +24,8 @@ pub struct CompactionConfig {
 pub struct CompactionState {
     /// What lies below was compacted.
     pub clean_end: Offset,
+    /// The clean end before it was last set back, to learn a large batch.
+    pub relearned_end: Offset,
     /// Why the log is compacted no more, if so.
     pub uncleanable: Option<String>,
     /// Largest generation of a segment file.
@@ -38,6 +42,7 @@ impl Default for CompactionState {
     fn default() -> Self {
         Self {
             clean_end: Offset(i64::MIN),
+            relearned_end: Offset(i64::MIN),
             uncleanable: None,
             newest_generation: 0,
             idle_at: None,
@@ -52,6 +57,16 @@ impl CompactionState {
     pub(crate) fn taken_back(&mut self, end: Offset) {
         self.clean_end = self.clean_end.min(end);
         self.idle_at = None;
+    }
+
+    /// A compaction has learned the keys of `dirty`. If it has passed a batch as `unlearned`, the next one learns from there
+    /// on, unless this one was still doing so.
+    pub(crate) fn cleaned(&mut self, dirty: Range<Offset>, unlearned: Option<Offset>) {
+        self.clean_end = self.clean_end.max(dirty.end);
+        if let Some(offset) = unlearned.filter(|_| dirty.start >= self.relearned_end) {
+            self.relearned_end = self.clean_end;
+            self.taken_back(offset);
+        }
     }
 
     /// The file of this segment exists.

@@ -18,8 +18,8 @@ use super::aborted::Waiter;
 use super::removals::Doomed;
 use super::{LogStore, Pending, Token};
 use crate::compaction::{
-    Committed, CompactionReport, CompactionSettings, CompactionStats, Dirt, Kept, Source, Step,
-    Work,
+    Committed, CompactionReport, CompactionSettings, CompactionStats, Dirt, Kept, OffsetMap,
+    Source, Step, Work,
 };
 use crate::disk::{DiskError, DiskErrorKind};
 use crate::journal::{Operation, Replacement};
@@ -416,7 +416,8 @@ impl LogStore {
         let index = std::mem::take(&mut output.index).encode(segment_bytes);
         output.index_state = IndexState::OnDisk;
         if last {
-            log.compaction.clean_end = log.compaction.clean_end.max(run.report.clean_end);
+            let unlearned = run.map.as_ref().and_then(OffsetMap::unlearned);
+            (log.compaction).cleaned(run.report.first_dirty..run.report.clean_end, unlearned);
         }
         log.generation += 1;
         run.generation = log.generation;
