@@ -15,7 +15,6 @@ pub(crate) use self::settings::{is_guarded, of_settings};
 use crate::brokers::{Brokers, Leaders, Logs, leaders_of};
 use crate::configs::words;
 use crate::groups::Unread;
-use crate::tables::EnabledTable;
 use crate::topics;
 
 /// Most reasons that a text names.
@@ -65,15 +64,10 @@ impl Losses {
         count: i32,
     ) -> ClientResult<Self> {
         let mut losses = Self::default();
-        let tables = EnabledTable::all_of(client, names)?;
         for (name, settings) in names.iter().zip(Settings::read(client, names)?) {
-            let is_upsert = tables.iter().any(|it| it.topic() == name && it.is_upsert());
             let why = match settings.map(|it| it.has_policy("compact")) {
                 Some(true) => {
                     "is compacted, and its keys move to other partitions: their old values stay, and no later value or tombstone removes them"
-                }
-                _ if is_upsert => {
-                    "has an upsert table, and its keys move to other partitions: if that table is rebuilt, only timestamps tell it which record of a key is the newest"
                 }
                 Some(false) => continue,
                 None => "may be compacted, and you may not read its settings",

@@ -69,7 +69,7 @@ fn send_creation(
 
 /// Gives topics `count` partitions in all. With `dry_run` the controller only checks that.
 ///
-/// An upsert table first gets the records so far, as it could not tell later which record of a key is the newest.
+/// An upsert table first gets the records so far, as below level 4 it could not tell later which record of a key is the newest.
 ///
 /// # Errors
 /// Those of [`Client::call`].

@@ -7,16 +7,19 @@
 //! A deletion also closes the topic meanwhile, so that the log ends which the writer confirms are the last.
 
 use chronik_model::config::TopicTable;
-use chronik_model::table::{TableChange, TableState};
-use chronik_model::{ErrorCode, Form, TopicId};
+use chronik_model::table::{Growth, TableChange, TableState};
+use chronik_model::{ErrorCode, Form, LeaderEpoch, PartitionIndex, TopicId, TopicPartition};
 
 use crate::controller::{Context, Outcome};
+use crate::failover::draft::Draft;
 use crate::image::{MetadataImage, TopicImage};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord, TABLE_CHANGED};
 use crate::request::{AlterConfigs, ControllerReply, ControllerRequest, RequestError};
 
 /// How long a request waits for the answer of a writer. Clients wait for 30 s by default.
 pub(crate) const FLUSH_WAIT_MS: i64 = 25_000;
+/// The newest that a table's state keeps. Without one, a writer stops where it would have needed it.
+const MAX_GROWTHS: usize = 16;
 
 /// A flush that a request waits for.
 #[derive(Debug, Clone, Copy)]
@@ -173,6 +176,34 @@ fn objection(image: &MetadataImage, topic_id: TopicId, flushes: &[Flush]) -> Opt
         "topic {name} stays, as {why}. Try again when `chronik table flush {name}` succeeds. To give up what the table lacks, first set {key}=false"
     );
     Some(RequestError::new(ErrorCode::PolicyViolation, message))
+}
+
+/// What comes before the new partitions of a topic in the mode `upsert`: a [`Growth`], and its leader epoch in each log.
+pub(crate) fn before_growth(image: &MetadataImage, name: &str) -> Vec<MetadataRecord> {
+    let Some(topic) = image.topic_by_name(name).filter(|it| {
+        let mode = it.configs.get(TopicTable::MODE);
+        mode.is_some_and(|it| it.trim() == "upsert") && image.has_table_records()
+    }) else {
+        return Vec::new();
+    };
+    let newest = topic.partitions.iter().map(|it| it.leader_epoch.0).max();
+    let growth = Growth {
+        partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
+        epoch: LeaderEpoch(newest.unwrap_or(0).saturating_add(1)),
+    };
+    let (mut draft, topic_id) = (Draft::on(image), topic.id);
+    for partition in (0..growth.partitions).map(PartitionIndex) {
+        let partition = TopicPartition {
+            topic_id,
+            partition,
+        };
+        draft.change(partition, |state, _| state.leader_epoch = growth.epoch);
+    }
+    let mut state = topic.table.clone();
+    state.growths.push(growth);
+    (state.growths).drain(..state.growths.len().saturating_sub(MAX_GROWTHS));
+    draft.add(MetadataRecord::TableChanged { topic_id, state });
+    draft.into_records()
 }
 
 /// Opens the topic, if it is closed.

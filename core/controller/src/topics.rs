@@ -15,6 +15,7 @@ use crate::request::{
     ControllerReply, CreatePartitions, DeleteTopics, DeletedTopic, NewPartitions, RequestError,
     TopicRef,
 };
+use crate::tables::before_growth;
 use crate::topics_create::{MAX_PARTITIONS_PER_REQUEST, check_partition_limit, once_each};
 
 /// Deletes what can be deleted; each topic succeeds or fails on its own.
@@ -113,6 +114,7 @@ pub(crate) fn create_partitions(
             room.take(context, nodes.flatten())?;
             partitions += added.len();
             if !request.validate_only {
+                records.extend(before_growth(context.image, &topic.name));
                 records.extend(added);
             }
             Ok(())

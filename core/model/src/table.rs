@@ -3,7 +3,7 @@
 mod settings;
 
 use crate::codec::own;
-use crate::{TopicId, fields};
+use crate::{LeaderEpoch, TopicId, fields};
 
 /// The metadata of one topic's table.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -23,6 +23,17 @@ pub struct TableState {
     pub refusal: Option<FlushRefusal>,
     /// Whether the topic takes no records, as a deletion waits for a flush.
     pub is_closed: bool,
+    /// Each time that the topic got more partitions in the mode `upsert`, the newest last.
+    pub growths: Vec<Growth>,
+}
+
+/// Where the logs of a topic ended when it got more partitions, and its keys moved. Only their leaders know the offsets.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Growth {
+    /// How many it had.
+    pub partitions: i32,
+    /// The leader epoch that all of these began then.
+    pub epoch: LeaderEpoch,
 }
 
 /// One Iceberg table.
@@ -66,7 +77,8 @@ pub enum TableChange {
 }
 
 fields! { own:
-    struct TableState { table, offsets, held_ms, asked, answered, refusal, is_closed }
+    struct TableState { table, offsets, held_ms, asked, answered, refusal, is_closed, growths }
+    struct Growth { partitions, epoch }
     struct TableId { uuid, location }
     struct FlushRefusal { is_stopped, reason }
     enum TableChange {

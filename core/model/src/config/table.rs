@@ -30,6 +30,8 @@ pub enum TableFormat {
 }
 
 impl TopicTable {
+    /// The key of [`Self::is_upsert`].
+    pub const MODE: &str = "chronik.table.mode";
     /// The key of [`Self::is_enabled`].
     pub const ENABLE: &str = "chronik.table.enable";
 
@@ -38,7 +40,7 @@ impl TopicTable {
             is_enabled: topic.is_on(Self::ENABLE),
             format: TableFormat::of(&topic.text("chronik.table.format")),
             lag_ms: topic.number("chronik.table.lag.ms"),
-            is_upsert: topic.text("chronik.table.mode") == "upsert",
+            is_upsert: topic.text(Self::MODE) == "upsert",
             partition_spec: PartitionTerm::parse_all(&topic.text("chronik.table.partition.spec"))
                 .unwrap_or_default(),
         }

@@ -26,7 +26,9 @@ pub(crate) fn recall(
     let firsts = committed.unordered.iter();
     (again.partitions).extend(firsts.map(|(index, it)| (*index, Position::at(*it))));
     let mut recall = Recall { upserts, committed };
-    while let Some(index) = (committed.unordered.keys()).find(|it| recall.wants(**it, &again)) {
+    while let Some(index) = (committed.unordered.keys())
+        .find(|it| recall.wants(**it, again.position(**it).offset, &again))
+    {
         let before = again.offsets();
         if let Some(trouble) = source.poll(&mut again, fetch_bytes, &mut recall)? {
             return Err(trouble);
@@ -49,16 +51,12 @@ impl Consumer for Recall<'_, '_> {
         self.upserts.schemas.refresh();
     }
 
-    fn is_full(&self) -> bool {
-        false
-    }
-
     fn has_rows(&self) -> bool {
         false
     }
 
-    fn wants(&self, partition: i32, progress: &Progress) -> bool {
-        progress.position(partition).offset < self.committed.position(partition).offset
+    fn wants(&self, partition: i32, offset: i64, _progress: &Progress) -> bool {
+        offset < self.committed.position(partition).offset
     }
 
     fn take(
@@ -68,9 +66,7 @@ impl Consumer for Recall<'_, '_> {
         record: &RecordView<'_>,
         _progress: &Progress,
     ) -> TableResult<()> {
-        if record.offset.0 < self.committed.position(partition).offset
-            && let Some(found) = self.upserts.find(client, partition, record, None)?
-        {
+        if let Some(found) = self.upserts.find(client, partition, record, None)? {
             self.upserts.keys.recall(found);
         }
         Ok(())

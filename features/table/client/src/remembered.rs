@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{Client, ClientError, OrRefused, now_ms};
 use chronik_model::config::{Layers, TopicConfig};
-use chronik_model::table::{TableChange, TableId, TableState};
+use chronik_model::table::{Growth, TableChange, TableId, TableState};
 use chronik_model::{IntoBTree, TopicName};
 use chronik_table::iceberg::Metadata;
 use chronik_table::{Progress, TableError, TableResult, Tombstones};
@@ -88,6 +88,10 @@ impl Remembered {
             self.change(client, &TableChange::Hold(Vec::new()))?;
         }
         Ok(())
+    }
+
+    pub(crate) fn growths(&self) -> &[Growth] {
+        &self.state.growths
     }
 
     /// A topic that has no hold yet keeps all for a table that may take long to open.

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use chronik_client::{Client, now_ms};
 use chronik_model::batch::RecordView;
+use chronik_model::table::Growth;
 use chronik_status::TableStatus;
 use chronik_table::iceberg::DataFile;
 use chronik_table::{
@@ -36,7 +37,8 @@ pub(crate) struct Session<'a> {
     /// The table's, with what was read since the last commit.
     progress: Progress,
     target: Target<'a>,
-    rounds: Rounds,
+    /// How many partitions the topic had at first.
+    partitions: usize,
     /// Whether the last step has put off a commit.
     has_put_off: bool,
     remembered: Remembered,
@@ -69,6 +71,7 @@ struct Target<'a> {
     converter: Converter,
     /// Of an upsert table.
     upserts: Option<Upserts<'a>>,
+    rounds: Rounds,
     added: Vec<DataFile>,
     rejected_records: u64,
 }
@@ -114,23 +117,29 @@ impl<'a> Session<'a> {
             table.shredder()?,
             warehouse.memory().share(settings.is_upsert),
         );
-        let mut upserts = settings.is_upsert.then(|| {
+        let (mut upserts, mut cuts) = (None, Vec::new());
+        if settings.is_upsert {
             let (spool, seed) = (warehouse.spool(), warehouse.random());
-            Upserts::new(&writer.registry, &writer.topic, &shredder, spool, seed)
-        });
-        let stored = Stored::of(warehouse, &table, upserts.as_ref());
-        if let Some(upserts) = &mut upserts {
-            upserts.fit(share.keys())?;
-            upserts.load(source.client(), stored, shredder.offset_column())?;
-            recall(&mut source, upserts, table.progress(), fetch_bytes(&share))?;
+            let it = upserts.insert(Upserts::new(
+                &writer.registry,
+                &writer.topic,
+                &shredder,
+                spool,
+                seed,
+            ));
+            it.fit(share.keys())?;
+            let stored = Stored::of(warehouse, &table, Some(it));
+            it.load(source.client(), stored, shredder.offset_column())?;
+            recall(&mut source, it, table.progress(), fetch_bytes(&share))?;
+            cuts = source.cuts(&uncrossed(remembered.growths(), table.progress()))?;
         }
         let schemas = Schemas::new(&writer.registry, &writer.topic, settings.format);
         let spec = settings.partition_spec.as_deref();
         let partitioner = Partitioner::new(table.metadata(), spec, settings.is_upsert, &shredder);
         let converter = Converter::new(schemas, shredder, partitioner, warehouse.spool());
         Ok(Self {
+            partitions: source.partitions(),
             source,
-            rounds: Rounds::new(table.progress()),
             has_put_off: false,
             progress: Progress {
                 // The other engine may have undone it.
@@ -138,6 +147,7 @@ impl<'a> Session<'a> {
                 ..table.progress().clone()
             },
             target: Target {
+                rounds: Rounds::new(table.progress(), cuts),
                 warehouse,
                 table,
                 share,
@@ -276,10 +286,11 @@ impl<'a> Session<'a> {
         let polled = (self.source).poll(&mut self.progress, bytes, &mut self.target);
         if let Some(upserts) = &mut self.target.upserts {
             upserts.fit(self.target.share.keys())?;
-            let ends = self.source.polled_ends();
-            if self.rounds.follow(&mut self.progress, ends) {
-                upserts.keys.end_round();
+            if self.source.partitions() != self.partitions {
+                return Err(TableError::Outdated("the topic has got more partitions"));
             }
+            let ends = self.source.polled_ends();
+            (self.target.rounds).follow(&mut self.progress, ends, &mut upserts.keys);
         }
         if let Err(TableError::Doubt(doubt)) = &polled {
             self.stop_before(doubt)?;
@@ -448,6 +459,10 @@ impl Target<'_> {
             + self.converter.spooled_bytes()
     }
 
+    fn is_full(&self) -> bool {
+        self.added.len() >= MAX_FILES || self.replaced_rows() >= MAX_REPLACED_ROWS
+    }
+
     fn replaced_rows(&self) -> usize {
         self.upserts
             .as_ref()
@@ -501,17 +516,17 @@ impl Consumer for Target<'_> {
         }
     }
 
-    fn is_full(&self) -> bool {
-        self.added.len() >= MAX_FILES || self.replaced_rows() >= MAX_REPLACED_ROWS
-    }
-
     fn has_rows(&self) -> bool {
         self.upserts.as_ref().is_some_and(|it| it.keys.has_rows())
     }
 
     /// The record in doubt comes first, so that each writer stops for the same reason.
-    fn wants(&self, partition: i32, progress: &Progress) -> bool {
-        (progress.doubt.as_ref()).is_none_or(|it| it.partition == partition)
+    fn wants(&self, partition: i32, offset: i64, progress: &Progress) -> bool {
+        let is_next = match &progress.doubt {
+            Some(it) if self.rounds.allows(it.partition, it.offset) => it.partition == partition,
+            Some(_) | None => true,
+        };
+        is_next && !self.is_full() && self.rounds.allows(partition, offset)
     }
 
     fn take(
@@ -532,6 +547,21 @@ impl Consumer for Target<'_> {
         self.rejected_records += u64::from(shredded == Shredded::Rejected);
         Ok(())
     }
+}
+
+/// Those whose epoch the table has not reached. Only they are worth asking the leaders.
+fn uncrossed(growths: &[Growth], progress: &Progress) -> Vec<Growth> {
+    let is_crossed = |growth: &Growth| {
+        (progress.partitions.iter()).any(|(index, it)| match *index < growth.partitions {
+            true => it.epoch >= Some(growth.epoch.0),
+            false => it.epoch.is_some(),
+        })
+    };
+    growths
+        .iter()
+        .filter(|it| !is_crossed(it))
+        .copied()
+        .collect()
 }
 
 fn fetch_bytes(share: &Share<'_>) -> usize {

@@ -9,6 +9,7 @@ use chronik_client::{
 };
 use chronik_model::batch::{BatchView, RecordView, batches, each_record};
 use chronik_model::compression::{DecompressLimits, Decompressor};
+use chronik_model::table::Growth;
 use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_table::{Offsets, Origin, Position, Progress, TableError, TableResult, Tombstones};
 
@@ -46,14 +47,11 @@ pub(crate) trait Consumer {
     /// The records that follow were fetched just now.
     fn fetched(&mut self);
 
-    /// Whether it wants no more for now.
-    fn is_full(&self) -> bool;
-
     /// Whether it has rows that a gap can leave stale.
     fn has_rows(&self) -> bool;
 
-    /// Whether it wants records of this partition now.
-    fn wants(&self, partition: i32, progress: &Progress) -> bool;
+    /// Whether it wants the record at this offset now.
+    fn wants(&self, partition: i32, offset: i64, progress: &Progress) -> bool;
 
     /// After an error the record comes again.
     fn take(
@@ -118,6 +116,17 @@ impl<'a> Source<'a> {
             ends.insert(index.0, self.offset(index, LATEST)?);
         }
         Ok(ends)
+    }
+
+    /// The log ends at each of these growths, unless a leader does not know its epoch yet.
+    pub(crate) fn cuts(&mut self, growths: &[Growth]) -> TableResult<Vec<Offsets>> {
+        let cuts = growths.iter().filter_map(|it| self.cut(*it).transpose());
+        cuts.collect()
+    }
+
+    /// How many partitions the topic has.
+    pub(crate) fn partitions(&self) -> usize {
+        self.topic.partitions.len()
     }
 
     /// The positions of `progress`, each moved back to where the log begins to differ from what was read.
@@ -265,9 +274,11 @@ impl<'a> Source<'a> {
         consumer: &dyn Consumer,
     ) -> BTreeMap<Option<NodeId>, Vec<FetchPosition>> {
         let mut all = BTreeMap::<_, Vec<_>>::new();
-        let partitions = self.topic.partitions.iter();
-        for it in partitions.filter(|it| consumer.wants(it.index.0, progress)) {
+        for it in &self.topic.partitions {
             let offset = Offset(progress.position(it.index.0).offset);
+            if !consumer.wants(it.index.0, offset.0, progress) {
+                continue;
+            }
             let position =
                 FetchPosition::new((self.topic.name.clone(), it.index), offset, most_bytes);
             all.entry(it.leader).or_default().push(FetchPosition {
@@ -395,7 +406,9 @@ impl<'a> Source<'a> {
         if !is_skipped && header.record_count() > 0 {
             let mut take = |record: &RecordView<'_>| {
                 let offset = record.offset.0;
-                if consumer.is_full() || !reach(offset, progress, position, consumer.has_rows()) {
+                if !reach(offset, progress, position, consumer.has_rows())
+                    || !consumer.wants(index.0, offset, progress)
+                {
                     return Ok(false);
                 }
                 if offset >= position.offset {
@@ -450,6 +463,19 @@ impl<'a> Source<'a> {
         }
         progress.skip_to(index.0, start, has_rows, now_ms());
         Ok(())
+    }
+
+    fn cut(&mut self, growth: Growth) -> TableResult<Option<Offsets>> {
+        let mut cut = Offsets::new();
+        for index in (0..growth.partitions).map(PartitionIndex) {
+            let is_known = self.epoch_end(index, growth.epoch.0)?.is_some();
+            let end = self.epoch_end(index, growth.epoch.0.saturating_sub(1))?;
+            let Some(end) = end.filter(|_| is_known) else {
+                return Ok(None);
+            };
+            cut.insert(index.0, end);
+        }
+        Ok(Some(cut))
     }
 
     /// Where a leader epoch ends in the log, if its leader can tell.
