@@ -35,6 +35,10 @@ pub trait Topics {
     fn behind_gaps(&self, _topic: &str, _partition: i32, offset: Offset) -> Offset {
         offset
     }
+    /// Whether the feature version lets a share group store the topics that it waits for.
+    fn has_awaited_topics(&self) -> bool {
+        false
+    }
     /// Whether this cluster may have given out that producer id while it still counted from 0, as other clusters do.
     fn may_be_own_producer(&self, _id: ProducerId) -> bool {
         false

@@ -105,7 +105,7 @@ mod sasl_authenticate;
 mod sasl_handshake;
 mod search;
 mod share_group_describe;
-mod share_group_heartbeat;
+pub(crate) mod share_group_heartbeat;
 mod share_group_state;
 mod share_groups;
 mod shares;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use chronik_messages::{Client, ConnectionId, ReplyPieces};
 use chronik_model::{Mono, mutant};
 
+use super::api::share_group_heartbeat::Heartbeats;
 use super::fetch::share::Lent;
 use super::fetch::{FetchSlot, FollowerSession};
 use super::intake::{Admission, SMALL_REQUEST_BYTES};
@@ -52,6 +53,8 @@ pub(crate) struct Connection {
     pub(super) bucket_shard: Option<chronik_messages::ShardId>,
     /// Set once it has sent a ShareFetch or a ShareAcknowledge.
     pub(super) lent: Option<Box<Lent>>,
+    /// The member of a share group whose heartbeat it has carried last.
+    pub(super) heartbeats: Option<Box<Heartbeats>>,
     /// Set once there were quotas while it asked.
     pub(super) meter: Option<Box<Meter>>,
     /// Set once the client has named its software, or has asked about its metrics.
@@ -91,6 +94,7 @@ impl Connection {
             follower: None,
             bucket_shard: None,
             lent: None,
+            heartbeats: None,
             meter: None,
             reporter: None,
             admission: Admission::Free,

@@ -16,6 +16,7 @@ use chronik_protocol::{ApiKey, RequestHeader};
 use super::access::{INTRODUCTION, take_introduction};
 use super::leader_hints::disconnects_at_metadata;
 use super::{CloseReason, Connection, Frontend, FrontendOutput, Notice, Observation, Slot};
+use crate::api::share_group_heartbeat::Heartbeats;
 use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
 
 impl Frontend {
@@ -286,6 +287,11 @@ impl Frontend {
                 out.push(FrontendOutput::Registry(ticket, question));
             }
             Outcome::Groups(requests, finish) => {
+                if let Some(heartbeats) =
+                    requests.first().and_then(|it| Heartbeats::of(it.0, &it.1))
+                {
+                    self.connections.of_request(id).heartbeats = Some(heartbeats);
+                }
                 let permissions = Permissions::of(&self.env.view, self.connections.client(id));
                 let with_rights = |(partition, it)| (partition, (it, permissions.clone()));
                 let requests = requests.into_iter().map(with_rights).collect();

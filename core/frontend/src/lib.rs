@@ -316,6 +316,10 @@ impl Frontend {
         if connection.lent.is_some() {
             self.lend(now, out, |cx, shares, _| shares.leave(cx, id));
         }
+        if let Some(heartbeats) = connection.heartbeats.take() {
+            let ticket = self.connections.ticket(id, u64::MAX);
+            out.push(heartbeats.hang_up(ticket, self.env.config.shard_count));
+        }
         self.telemetry.leave(&connection);
         if let Some((at, request)) = connection.produce_timer {
             self.timers.disarm(at, self.connections.ticket(id, request));

@@ -19,8 +19,8 @@ pub enum ShardCall {
     Question(Asker, TopicPartition, Box<TxnRequest>),
     /// Ask the coordinator of a partition of `__share_group_state`.
     ShareState(Asker, TopicPartition, Box<StateRequest>),
-    /// Name the high watermark of a partition.
-    End(Asker, TopicPartition),
+    /// Name the offset of a timestamp in a partition, as ListOffsets does.
+    Offset(Asker, TopicPartition, i64),
     /// Append a batch of dead letters to a partition.
     DeadLetters(Asker, TopicPartition, bytes::Bytes),
     /// What came of the shard call with this number; see [`Asker::ShardCall`].

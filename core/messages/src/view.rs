@@ -433,6 +433,10 @@ impl Topics for ViewTopics<'_> {
         })
     }
 
+    fn has_awaited_topics(&self) -> bool {
+        self.0.has_share_extensions()
+    }
+
     fn may_be_own_producer(&self, id: ProducerId) -> bool {
         self.0.image.gave_out_before_jump(id)
     }

@@ -362,6 +362,7 @@ mod chosen {
         DueWakesNobody: "a share-partition sets no timer for its next due record",
         CancelNotStored: "cancelled offsets stay in the leader's memory",
         KeyGoesOnBeforeConfirm: "the next record of a key is lent before the finish of the last is durable",
+        StartChosenAtFirstFetch: "a new share group begins where each partition ends at its first fetch",
         LocksNotStored: "with order by key, a new leader lends records that members of the last still hold",
         KeysNotReadAtLoad: "a new leader lends the records in flight without reading their keys",
         NewRecordsPassDueOnes: "with order by key, new records go ahead of due ones that a new leader has yet to find",

@@ -108,11 +108,19 @@ pub fn question_results(frame: Option<&Bytes>, count: usize) -> Vec<ErrorCode> {
 
 /// The whole frame of a ListOffsets that asks for the high watermarks of these partitions.
 pub fn ends_frame<'a>(number: i32, partitions: impl Iterator<Item = (&'a str, i32)>) -> Bytes {
-    let topics = partitions.map(|(name, index)| {
-        let latest = ListOffsetsPartition::default().with_timestamp(-1);
+    offsets_frame(number, partitions.map(|(name, index)| (name, index, -1)))
+}
+
+/// The same for a timestamp in each partition.
+///
+/// # Panics
+/// The partitions take more than 2 GiB.
+pub fn offsets_frame<'a>(number: i32, wanted: impl Iterator<Item = (&'a str, i32, i64)>) -> Bytes {
+    let topics = wanted.map(|(name, index, timestamp)| {
+        let asked = ListOffsetsPartition::default().with_timestamp(timestamp);
         ListOffsetsTopic::default()
             .with_name(text(name).into())
-            .with_partitions(vec![latest.with_partition_index(index)])
+            .with_partitions(vec![asked.with_partition_index(index)])
     });
     let request = ListOffsetsRequest::default().with_replica_id((-1).into());
     let header = RequestHeader {

@@ -17,7 +17,7 @@ use chronik_messages::{
 };
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, NodeId, Offset, PartitionIndex, TopicPartition};
 use chronik_protocol::calls::end_results;
-use chronik_share::state::StateApi;
+use chronik_share::state::{ShareKey, StateApi};
 use chronik_tier::Token;
 use rustc_hash::FxHashMap;
 
@@ -63,6 +63,7 @@ pub(crate) enum Flight {
     Questions(Vec<Asked>),
     DeadLetters(crate::shares::Posted),
     Ends(Vec<Look>),
+    Starts(Vec<Try<ShareKey>>),
     SchemasEnd(Vec<Token>),
     ShareState(StateApi, Vec<StateTry>),
 }

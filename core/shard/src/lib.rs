@@ -358,6 +358,7 @@ impl Shard {
             .chain(self.txn.deadline())
             .chain(self.shares.deadline())
             .chain(self.state_calls.tries.deadline())
+            .chain(self.coordinators.starts().deadline())
             .chain(self.pushes.due)
             .chain(self.disk_waits_due)
             .chain(self.coordinators.deadline());
@@ -512,6 +513,7 @@ impl Shard {
         self.tick_transactions(now, out);
         self.shares.tick(now.mono, out);
         self.state_calls.tries.wake(now.mono);
+        self.coordinators.starts_mut().wake(now.mono);
         self.with_tiering(now, out, Tiering::tick);
         self.maintenance.jobs.send(now.mono, &mut self.state_calls);
         for partition in self.following.new_replicas.take_due(now.mono) {

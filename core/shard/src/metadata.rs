@@ -86,6 +86,7 @@ impl Shard {
         self.review_lease(now, true, out);
         self.txn.redirect(&view);
         self.state_calls.redirect(&view);
+        self.coordinators.starts_mut().redirect(&view);
         self.coordinate(out).see_view(now, delta);
         let taken = QuorumInput::ViewTaken(self.config.id);
         out.messages.push(Message::Quorum(taken));

@@ -115,6 +115,8 @@ enum Phase {
     Seeking {
         state_epoch: StateEpoch,
         latest: Option<Offset>,
+        /// What follows was written after the group had joined.
+        joined_at: Offset,
     },
     Loaded(Box<Loaded>),
     /// The coordinator has refused the read. It is dropped when its rest ends.

@@ -60,6 +60,7 @@ impl Shard {
             || self.txn.deliveries.tries.are_due()
             || self.state_calls.tries.are_due()
             || self.coordinators.wants_ends()
+            || self.coordinators.starts().are_due()
             || self.calls.are_under_way()
     }
 
@@ -69,6 +70,11 @@ impl Shard {
     pub(super) fn run_own_calls(&mut self, now: Now, out: &mut ShardOutputs) -> bool {
         let mut has_acted = self.send_questions(now, out);
         has_acted |= self.send_due_markers(now, out);
+        if self.coordinators.starts().are_due() {
+            let calls = (&mut self.calls, &mut self.state_calls);
+            (self.coordinators.starts_mut()).send(now, self.replicas.view(), calls, out);
+            has_acted = true;
+        }
         if self.state_calls.tries.are_due() {
             let view = self.replicas.view();
             let unsent = self.state_calls.send(now.mono, view, &mut self.calls, out);
@@ -125,14 +131,14 @@ impl Shard {
                     let request = ShardRequest::ShareState(asker, partition, request);
                     self.request(now, request, out);
                 }
-                ShardCall::End(asker, partition) => {
-                    let latest = chronik_messages::PartitionOp::ListOffset {
-                        timestamp: crate::operations::LATEST,
+                ShardCall::Offset(asker, partition, timestamp) => {
+                    let lookup = chronik_messages::PartitionOp::ListOffset {
+                        timestamp,
                         is_committed: false,
                         current_leader_epoch: chronik_model::LeaderEpoch::NONE,
                         timeout_ms: 0,
                     };
-                    self.operate(now, asker, partition, latest, out);
+                    self.operate(now, asker, partition, lookup, out);
                 }
                 ShardCall::DeadLetters(asker, partition, batch) => {
                     append_letters(now, &mut self.replicas, asker, partition, batch, out);
@@ -184,6 +190,12 @@ impl Shard {
             Flight::Ends(looks) => {
                 self.coordinators
                     .ends_answered(now, &self.replicas, &looks, answer);
+            }
+            Flight::Starts(tries) => {
+                let (found, starts) = (answer.ends(tries.len()), self.coordinators.starts_mut());
+                for each in tries.into_iter().zip(found) {
+                    starts.answered(now.mono, each, &mut self.state_calls, out);
+                }
             }
             Flight::SchemasEnd(tokens) => {
                 self.with_tiering(now, out, |it, cx| {

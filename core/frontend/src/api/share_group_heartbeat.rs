@@ -2,13 +2,15 @@
 //!
 //! - Members make their ids themselves, of 36 characters at most.
 //! - The member must be allowed to describe all topics that it subscribes to.
+//! - When the connection closes, other members take over its partitions, until it sends a heartbeat again.
 
 use chronik_coordinator::{
-    ConsumerHeartbeatResponse, GroupResponse, ShareGroupRequest, ShareGroupResponse,
+    ConsumerHeartbeatResponse, GroupRequest, GroupResponse, ShareGroupRequest, ShareGroupResponse,
     ShareHeartbeat, TopicAssignment,
 };
-use chronik_model::ErrorCode;
+use chronik_messages::{Asker, Permissions, ShardId, ShardRequest, Ticket};
 use chronik_model::rights::Operation::{Describe, Read};
+use chronik_model::{ErrorCode, TopicPartition};
 use chronik_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use chronik_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, uuid};
 use chronik_security::authorizer::Resource;
@@ -17,11 +19,53 @@ use super::groups::{Refusal, ask_allowed, client_of, flatten, owned};
 use super::share_groups::{message, question};
 use super::support::{ReplyTo, decode, pick, text};
 use super::{Context, HandlerError, Outcome, Request};
+use crate::FrontendOutput;
 
 /// Longest member id, in units of UTF-16.
 const MAX_MEMBER_ID: usize = 36;
 
 type Answer = Result<ConsumerHeartbeatResponse, Refusal>;
+
+/// The member whose heartbeats a connection carries, and its coordinator.
+#[derive(Debug)]
+pub(crate) struct Heartbeats {
+    partition: TopicPartition,
+    group_id: String,
+    member_id: String,
+}
+
+impl Heartbeats {
+    /// `None` for any other request.
+    pub(crate) fn of(partition: TopicPartition, request: &GroupRequest) -> Option<Box<Self>> {
+        let GroupRequest::Share {
+            group_id,
+            request: ShareGroupRequest::Heartbeat(beat),
+        } = request
+        else {
+            return None;
+        };
+        Some(Box::new(Self {
+            partition,
+            group_id: group_id.clone(),
+            member_id: beat.member_id.clone(),
+        }))
+    }
+
+    /// Tells the coordinator that the connection of this ticket is closed.
+    pub(crate) fn hang_up(self, ticket: Ticket, shard_count: u16) -> FrontendOutput {
+        let request = GroupRequest::Share {
+            group_id: self.group_id,
+            request: ShareGroupRequest::HangUp(self.member_id),
+        };
+        let request = ShardRequest::Group {
+            asker: Asker::Request(ticket),
+            partition: self.partition,
+            request: Box::new(request),
+            permissions: Permissions::default(),
+        };
+        FrontendOutput::Shard(ShardId::of(self.partition, shard_count), request)
+    }
+}
 
 pub(super) fn handle(
     context: &Context<'_>,

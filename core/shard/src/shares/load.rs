@@ -119,22 +119,23 @@ impl Shares {
 
     fn state_read(&mut self, key: &ShareKey, stored: &StoredState, cx: &mut ShareContext<'_>) {
         let state_epoch = stored.state_epoch;
+        let slot = cx.replicas.led_slot(key.partition);
+        let slot = slot.expect("a share-partition goes with its leader");
         let Some(start) = stored.start_offset else {
-            let latest = None;
-            self.enter(
-                key,
-                Phase::Seeking {
-                    state_epoch,
-                    latest,
-                },
-            );
+            let log = cx.replicas.held_log(slot);
+            let is_known = stored.written_epoch.0 >= 0 && !cx.replicas.is_attached(key.partition);
+            let joined_at = is_known.then(|| epoch_end(log, stored.written_epoch).1);
+            let seeking = Phase::Seeking {
+                state_epoch,
+                latest: None,
+                joined_at: joined_at.unwrap_or(Offset(i64::MAX)),
+            };
+            self.enter(key, seeking);
             return self.seek_start(key, cx);
         };
         let config = cx.replicas.view().share_config(&key.group).into_owned();
         let mut machine =
             SharePartition::load(cx.now, config, start, &stored.ranges, &stored.supplement);
-        let slot = cx.replicas.led_slot(key.partition);
-        let slot = slot.expect("a share-partition goes with its leader");
         let replica = &cx.replicas.led(slot).replica;
         let leader_epoch = replica.leader_epoch();
         let is_from_another = (LeaderEpoch(0)..leader_epoch).contains(&stored.written_epoch);
@@ -190,6 +191,7 @@ impl Shares {
         let Phase::Seeking {
             state_epoch,
             latest,
+            joined_at,
         } = &mut hosted.phase
         else {
             panic!("only a share-partition without a start offset looks for one");
@@ -206,7 +208,7 @@ impl Shares {
             return self.seek_start(key, cx);
         }
         let start = latest.filter(|_| offset.0 < 0).unwrap_or(offset);
-        let machine = SharePartition::new(config, start);
+        let machine = SharePartition::new(config, start.min(*joined_at));
         let opens_with = machine.last_change();
         hosted.phase = loaded(cx.now.mono, machine, *state_epoch, opens_with);
     }

@@ -51,7 +51,7 @@ impl Call for EndCall {
 
     fn shard_call(self, leader: Leader, asker: Asker, _serial: u64) -> (ShardCall, Flight) {
         (
-            ShardCall::End(asker, leader.partition),
+            ShardCall::Offset(asker, leader.partition, crate::operations::LATEST),
             Flight::SchemasEnd(self.0),
         )
     }

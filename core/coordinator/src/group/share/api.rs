@@ -14,6 +14,8 @@ use crate::machine::Appends;
 pub enum ShareGroupRequest {
     /// ShareGroupHeartbeat.
     Heartbeat(ShareHeartbeat),
+    /// The connection on which this member has sent its last heartbeat is closed. Nobody reads the answer.
+    HangUp(String),
     /// ShareGroupDescribe.
     Describe,
     /// DescribeShareGroupOffsets, of these partitions or of all.
@@ -30,7 +32,7 @@ impl ShareGroupRequest {
         match self {
             Self::Heartbeat(beat) if beat.member_epoch != 0 => Appends::Little,
             Self::Heartbeat(_) | Self::AlterOffsets(_) | Self::DeleteOffsets(_) => Appends::Records,
-            Self::Describe | Self::DescribeOffsets(_) => Appends::Nothing,
+            Self::HangUp(_) | Self::Describe | Self::DescribeOffsets(_) => Appends::Nothing,
         }
     }
 }

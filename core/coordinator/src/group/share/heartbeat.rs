@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, IntoBTree, Offset};
+use chronik_model::{ErrorCode, IntoBTree, Offset, TopicName};
 
 use super::api::{ShareDescription, ShareHeartbeat, ShareMemberDescription, ShareStart};
 use super::assignor::{self, Pools};
@@ -28,6 +28,8 @@ use crate::topics::Topics;
 
 /// The heartbeat interval of a member that waits for partitions, in ms.
 const QUICK_HEARTBEAT_MS: i32 = 100;
+/// Of one member's topics that do not exist, so many are written down. A group keeps twice as many.
+const MAX_AWAITED: usize = 100;
 
 impl Groups {
     /// ShareGroupHeartbeat. A member that joins makes the group.
@@ -141,6 +143,13 @@ impl ShareGroup {
         beat: &ShareHeartbeat,
     ) -> Result<ConsumerHeartbeatResponse, Refusal> {
         let member_id: Arc<str> = beat.member_id.as_str().into();
+        // A worker that crashes again and again must not fill its group.
+        let is_full = self.members.len() >= step.config.share_max_size;
+        let needs_room =
+            is_full && beat.member_epoch == 0 && !self.members.contains_key(&member_id);
+        if let Some(absent) = self.absent.any().filter(|_| needs_room).cloned() {
+            self.remove_member(step, &absent);
+        }
         let before = self.admit(step, beat)?;
         let metadata = updated_metadata(&before.metadata, beat);
         let is_resubscribed = metadata.topic_names != before.metadata.topic_names;
@@ -152,7 +161,8 @@ impl ShareGroup {
         // A crash may have cut the removal of the member short.
         let bump = is_resubscribed
             || !(self.epochs.is_assigning() || self.epochs.targets().contains_key(&member_id));
-        if self.epochs.note_topics(step.topics) || bump {
+        let is_reseated = self.review_seats(&member_id);
+        if self.epochs.note_topics(step.topics) || bump || is_reseated {
             let mut names = self.names_without(&member_id);
             names.extend(metadata.topic_names.iter().map(String::as_str));
             let hash = metadata_hash(names.iter().copied(), step.topics);
@@ -161,13 +171,14 @@ impl ShareGroup {
             if is_resubscribed {
                 intended?;
             }
-            self.raise_epoch(step, bump, hash);
+            self.raise_epoch(step, bump || is_reseated, hash);
+            self.await_topics(step, &metadata.topic_names);
         }
         if let Some(change) = change {
             self.emit(step, change);
         }
         let times = *step.config.share_times(&self.id);
-        self.maybe_assign(step, times.assignment_interval_ms);
+        self.maybe_assign(step, times.assignment_interval_ms * i32::from(!is_reseated));
         let current = self.reconcile(step, &member_id, is_resubscribed);
         self.restart_session(step, &member_id);
         let tell =
@@ -205,19 +216,45 @@ impl ShareGroup {
         names.map(String::as_str).into_btree()
     }
 
-    /// The partitions of these topics that need a state. A partition that was added begins at 0, because producers may have
-    /// found it before the group did.
+    /// The partitions of these topics that need a state. One that was created after the group had subscribed begins at 0, because
+    /// producers may have found it before the group did.
     fn missing(&self, names: &BTreeSet<&str>, topics: &dyn Topics) -> Vec<Wish> {
-        let found = names.iter().filter_map(|name| topics.by_name(name));
-        let all = found.flat_map(|it| (0..it.partitions).map(move |at| partition_of(it.id, at)));
-        let wishes = all.filter(|it| !self.ledger.keeps(*it)).map(|partition| {
-            let start = ShareStart {
-                offset: self.ledger.is_added(partition).then_some(Offset::ZERO),
-                ..ShareStart::default()
-            };
-            (partition, Some(start))
-        });
-        wishes.collect()
+        let mut wishes = Vec::new();
+        for topic in names.iter().filter_map(|name| topics.by_name(name)) {
+            let all = (0..topic.partitions).map(|at| partition_of(topic.id, at));
+            let mut missing = all.filter(|it| !self.ledger.keeps(*it)).peekable();
+            let is_subscribed = |it: &Member| it.metadata.topic_names.contains(topic.name);
+            let is_awaited = missing.peek().is_some()
+                && (self.ledger.awaited.contains(topic.name)
+                    || self.members.values().any(is_subscribed));
+            wishes.extend(missing.map(|partition| {
+                let is_new = is_awaited || self.ledger.is_added(partition);
+                let start = ShareStart {
+                    offset: is_new.then_some(Offset::ZERO),
+                    ..ShareStart::default()
+                };
+                (partition, Some(start))
+            }));
+        }
+        wishes
+    }
+
+    /// Writes down those of these topics that do not exist. They may be created while the group has no member.
+    fn await_topics(&mut self, step: &mut Step<'_>, names: &BTreeSet<String>) {
+        let topics = step.topics;
+        let is_missing = |it: &&String| topics.by_name(it).is_none() && TopicName::new(it).is_ok();
+        let missing = names.iter().filter(is_missing).take(MAX_AWAITED);
+        if !topics.has_awaited_topics()
+            || missing.clone().all(|it| self.ledger.awaited.contains(it))
+        {
+            return;
+        }
+        let mut ledger = self.ledger.clone();
+        ledger.awaited.extend(missing.cloned());
+        if ledger.awaited.len() > 2 * MAX_AWAITED {
+            ledger.awaited.retain(|it| names.contains(it));
+        }
+        self.emit(step, ShareChange::Ledger(Some(ledger)));
     }
 
     /// The group epoch grows if `bump` says so, or if the subscribed topics have another hash.
@@ -233,7 +270,8 @@ impl ShareGroup {
             return;
         };
         let mut subscribers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-        for (at, member) in self.members.values().enumerate() {
+        let members = self.members.iter().enumerate();
+        for (at, (_, member)) in members.filter(|(_, (id, _))| !self.absent.is_unseated(id)) {
             for name in &member.metadata.topic_names {
                 subscribers.entry(name).or_default().push(at);
             }
@@ -247,7 +285,9 @@ impl ShareGroup {
         let before = self.epochs.targets();
         let previous: Vec<_> = self.members.keys().map(|id| before.get(id)).collect();
         let targets = self.members.keys().zip(assignor::assign(&pools, &previous));
-        let changed = targets.filter(|(id, target)| before.get(*id) != Some(target));
+        let changed = targets.filter(|(id, target)| {
+            (before.get(*id)).is_none_or(|it| it != target && !self.absent.is_unseated(id))
+        });
         let changes = changed.map(|(id, it)| ShareChange::TargetMember(Arc::clone(id), Some(it)));
         for change in changes.collect::<Vec<_>>() {
             self.emit(step, change);

@@ -14,6 +14,8 @@ pub(crate) struct Ledger {
     pub(super) topics: BTreeMap<TopicId, LedgerTopic>,
     /// The changes that are not confirmed yet. Their partitions are in `topics`.
     pub(super) intentions: BTreeMap<TopicPartition, Intention>,
+    /// Topics that did not exist when a member subscribed to them. They are read from offset 0.
+    pub(super) awaited: BTreeSet<String>,
 }
 
 /// One topic of a [`Ledger`].
@@ -59,6 +61,7 @@ impl Ledger {
 
     /// Notes a change of a partition of `topic`, in place of an earlier one.
     pub(super) fn intend(&mut self, topic: TopicInfo<'_>, index: i32, intention: Intention) {
+        self.awaited.remove(topic.name);
         let entry = self.topic(topic.id, topic.name);
         entry.partitions.insert(index);
         entry.first_width = match intention.start {

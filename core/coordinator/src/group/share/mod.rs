@@ -13,6 +13,7 @@ mod ledger;
 mod offsets;
 mod orders;
 pub(crate) mod record;
+mod seats;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,6 +32,7 @@ use api::{ShareGroupRequest, ShareGroupResponse};
 use ledger::Ledger;
 pub(crate) use orders::Orders;
 use record::{ShareChange, ShareRecord};
+use seats::Absent;
 
 const TYPE_NAME: &str = "share";
 
@@ -43,6 +45,7 @@ pub(crate) struct ShareGroup {
     id: Arc<str>,
     epochs: Epochs<Target>,
     members: BTreeMap<Arc<str>, Member>,
+    absent: Absent,
     ledger: Ledger,
 }
 
@@ -83,6 +86,13 @@ impl Groups {
             ShareGroupRequest::Heartbeat(beat) => {
                 let result = self.share_heartbeat(step, group_id, beat);
                 ShareGroupResponse::Heartbeat(result.map_err(Refusal::into_parts))
+            }
+            ShareGroupRequest::HangUp(member_id) => {
+                let hung_up = self.change_share_group(step, group_id, |group, _, _| {
+                    group.hang_up(member_id);
+                    Ok(Vec::new())
+                });
+                ShareGroupResponse::Changed(hung_up.map_err(Refusal::into_parts))
             }
             ShareGroupRequest::Describe => {
                 let group = self.share_group(group_id).map_err(Refusal::into_parts);
@@ -148,6 +158,7 @@ impl ShareGroup {
             id,
             epochs,
             members: BTreeMap::new(),
+            absent: Absent::default(),
             ledger: Ledger::default(),
         }
     }
@@ -163,6 +174,7 @@ impl ShareGroup {
             ShareChange::Member(id, None) => {
                 timers.cancel(&MemberTimer::Session.key(&self.id, &id));
                 self.members.remove(&id);
+                self.absent.remove(&id);
             }
             ShareChange::TargetEpoch(value) => self.epochs.set_target_epoch(value),
             ShareChange::TargetMember(id, value) => self.epochs.set_target(id, value),

@@ -10,7 +10,8 @@
 //! | 15 | the partitions that have a state, are getting one or are losing it | group |
 //! | 10,001 | the highest state epoch so far | partition of `__consumer_offsets` |
 //!
-//! Each topic in record 15 has two tagged fields that Kafka passes over: [`WIDTH_TAG`] and [`INTENTIONS_TAG`].
+//! Each topic in record 15 has two tagged fields that Kafka passes over: [`WIDTH_TAG`] and [`INTENTIONS_TAG`]. The record
+//! itself may have [`AWAITED_TAG`].
 
 use std::sync::Arc;
 
@@ -34,6 +35,8 @@ pub(crate) const STATE_EPOCH_KEY: i16 = 10_001;
 const WIDTH_TAG: u32 = 10_000;
 /// Index, state epoch, start offset or -1, and ranges of each partition that is changed.
 const INTENTIONS_TAG: u32 = 10_001;
+/// The names of topics that the group has subscribed to before they existed, from feature version 4 on.
+const AWAITED_TAG: u32 = 10_000;
 const INTENTION_BYTES: usize = 17;
 /// Least bytes of a topic with its partitions: id, count and tagged fields.
 const TOPIC_BYTES: usize = 18;
@@ -172,7 +175,10 @@ fn write_ledger(ledger: &Ledger, out: &mut Writer<'_>) {
             out.tag(INTENTIONS_TAG, |out| write_intentions(&changed, out));
         }
     }
-    out.tag_count(0);
+    out.tag_count(u32::from(!ledger.awaited.is_empty()));
+    if !ledger.awaited.is_empty() {
+        out.tag(AWAITED_TAG, |out| ledger.awaited.write(out));
+    }
 }
 
 const fn list_of(intention: Option<&Intention>) -> List {
@@ -227,6 +233,12 @@ fn read_ledger(reader: &mut Reader<'_>) -> Result<Ledger, WireError> {
             }
         }
     }
+    reader.tagged_fields(|tag, field| {
+        if tag == AWAITED_TAG {
+            ledger.awaited = field.read()?;
+        }
+        Ok(())
+    })?;
     Ok(ledger)
 }
 

@@ -3,12 +3,14 @@
 //! A look at a share-partition takes two calls: one for the summary of its state, and then one for the high watermark of
 //! its leader. The second is tried once, because a description should not wait for a partition without a leader.
 
+mod starts;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_coordinator::{GroupCoordinator, Intention, SharePosition, StateAction, StateOrder};
-use chronik_messages::{Asker, CallKind, OFFSETS_TOPIC, ShardCall};
+use chronik_messages::{Asker, CallKind, ClusterView, OFFSETS_TOPIC, ShardCall};
 use chronik_model::batch::partition_for_group;
 use chronik_model::gap::without_gaps;
 use chronik_model::{
@@ -18,9 +20,11 @@ use chronik_protocol::calls;
 use chronik_share::state::{ShareKey, StateEpoch, StateOp, StateResponse, decode_progress};
 use chronik_storage::LogSlot;
 
+pub(crate) use self::starts::Starts;
 use crate::ShardOutputs;
 use crate::calls::{Call, CallAnswer, Calls, Flight, Leader};
 use crate::coordinators::{Context, Coordinators, Host, State};
+use crate::operations::LATEST;
 use crate::replicas::Replicas;
 use crate::state_calls::{StateAnswer, StateCaller, StateCalls};
 
@@ -38,6 +42,7 @@ pub(in crate::coordinators) struct Orders {
     changing: BTreeMap<ShareKey, LogSlot>,
     /// The leaders of these are asked at the end of this step.
     due: Vec<Look>,
+    starts: Starts,
 }
 
 /// A look that has its summary.
@@ -59,7 +64,7 @@ impl Call for EndCall {
     const KIND: CallKind = CallKind::Ends;
 
     fn shard_call(self, leader: Leader, asker: Asker, _serial: u64) -> (ShardCall, Flight) {
-        let shard_call = ShardCall::End(asker, leader.partition);
+        let shard_call = ShardCall::Offset(asker, leader.partition, LATEST);
         (shard_call, Flight::Ends(vec![self.0]))
     }
 
@@ -100,6 +105,7 @@ impl Orders {
         self.uncommitted.retain(|(of, ..), _| *of != slot);
         for (key, _) in self.changing.extract_if(.., |_, of| *of == slot) {
             calls.cancel(StateCaller::Group, &key);
+            self.starts.cancel(&key);
         }
     }
 
@@ -119,10 +125,12 @@ impl Orders {
             match order.action {
                 StateAction::Look(number) => calls.call(LOOKER, key, StateOp::Summary, number),
                 StateAction::Change(intention) => {
-                    let token = intention.state_epoch.cast_unsigned().into();
                     self.changing.insert(key.clone(), slot);
-                    let op = operation(intention, leader_epoch(replicas, key.partition));
-                    calls.call(StateCaller::Group, key, op, token);
+                    let epoch = leader_epoch(replicas.view(), key.partition);
+                    match self.starts.begin(replicas.view(), &key, intention) {
+                        Some(intention) => change_state(key, intention, epoch, calls),
+                        None => calls.cancel(StateCaller::Group, &key),
+                    }
                 }
             }
         }
@@ -150,6 +158,15 @@ impl Coordinators {
         !self.groups.shared.due.is_empty()
     }
 
+    #[inline]
+    pub(crate) const fn starts(&self) -> &Starts {
+        &self.groups.shared.starts
+    }
+
+    pub(crate) const fn starts_mut(&mut self) -> &mut Starts {
+        &mut self.groups.shared.starts
+    }
+
     /// A change of state has ended.
     pub(crate) fn share_state_changed(
         &mut self,
@@ -162,9 +179,12 @@ impl Coordinators {
         let state_epoch = u32::try_from(answer.token).map(u32::cast_signed);
         let state_epoch = state_epoch.expect("the token is a state epoch");
         let is_fenced = *result == Err(ErrorCode::FencedStateEpoch);
+        let ended = (key.partition, state_epoch, is_fenced);
+        let released = self.starts_mut().release(&key.group, ended);
         if let Some(machine) = self.coordinator_of(replicas, &key.group) {
-            let subject = (&key.group, key.partition);
-            machine.state_changed(now.mono, subject, state_epoch, is_fenced);
+            for (partition, state_epoch, is_fenced) in released {
+                machine.state_changed(now.mono, (&key.group, partition), state_epoch, is_fenced);
+            }
         }
     }
 
@@ -293,11 +313,16 @@ impl Coordinators {
 }
 
 /// The epoch that new offsets of a group are about. If this node is behind, the leader takes them for older, and delivers more.
-fn leader_epoch(replicas: &Replicas, partition: TopicPartition) -> LeaderEpoch {
-    let image = &replicas.view().image;
+fn leader_epoch(view: &ClusterView, partition: TopicPartition) -> LeaderEpoch {
+    let image = &view.image;
     let state = image.partition(partition);
     let state = state.filter(|_| image.level() >= Form::Tag(83, 10_002).level());
     state.map_or(LeaderEpoch::NONE, |it| it.leader_epoch)
+}
+
+fn change_state(key: ShareKey, intention: Intention, epoch: LeaderEpoch, calls: &mut StateCalls) {
+    let token = intention.state_epoch.cast_unsigned().into();
+    calls.call(StateCaller::Group, key, operation(intention, epoch), token);
 }
 
 fn operation(intention: Intention, written_epoch: LeaderEpoch) -> StateOp {

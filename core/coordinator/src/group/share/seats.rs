@@ -1,0 +1,63 @@
+//! A member whose connection has closed may be dead, and its session lasts long. Others take over its partitions meanwhile.
+//!
+//! It keeps its assignment, so it loses nothing if it lives. None of this is stored.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use super::ShareGroup;
+use crate::group::epochs::Target;
+
+/// The members that have sent no heartbeat since their connection closed.
+#[derive(Debug, Default)]
+pub(super) struct Absent {
+    /// The last assignment has counted on them.
+    seated: BTreeSet<Arc<str>>,
+    /// Partitions are assigned as if they had left.
+    unseated: BTreeSet<Arc<str>>,
+}
+
+impl Absent {
+    pub(super) fn is_unseated(&self, member_id: &str) -> bool {
+        self.unseated.contains(member_id)
+    }
+
+    pub(super) fn any(&self) -> Option<&Arc<str>> {
+        self.unseated.first().or_else(|| self.seated.first())
+    }
+
+    /// Returns whether the member had lost its seat.
+    pub(super) fn remove(&mut self, member_id: &str) -> bool {
+        self.seated.remove(member_id);
+        self.unseated.remove(member_id)
+    }
+}
+
+impl ShareGroup {
+    /// The connection of a member's last heartbeat has closed.
+    pub(super) fn hang_up(&mut self, member_id: &str) {
+        if self.members.contains_key(member_id) && !self.absent.is_unseated(member_id) {
+            self.absent.seated.insert(member_id.into());
+        }
+    }
+
+    /// A member has sent a heartbeat. Returns whether the partitions have to be assigned anew: it is back, or an absent member
+    /// has one that it lacks.
+    pub(super) fn review_seats(&mut self, member_id: &str) -> bool {
+        let is_back = self.absent.remove(member_id);
+        let targets = self.epochs.targets();
+        let own = targets.get(member_id);
+        let has_more = |other: &Target| {
+            other.iter().any(|(topic_id, partitions)| {
+                let own = own.and_then(|it| it.get(topic_id));
+                own.is_none_or(|own| !partitions.is_subset(own))
+            })
+        };
+        let mut seated = self.absent.seated.iter().filter_map(|id| targets.get(id));
+        let takes_over = seated.any(has_more);
+        if takes_over {
+            self.absent.unseated.append(&mut self.absent.seated);
+        }
+        is_back || takes_over
+    }
+}
