@@ -62,7 +62,9 @@ def stored(queue: Queue, partition: int = 0) -> Stored:
     rest.read(stretches * STRETCH_BYTES)
     # A reader that does not know the tag would take waiting records for finished ones.
     assert not (stretches and state["stateBatches"]), state
-    return Stored(stretches, int.from_bytes(rest.read(8)), *LOSSES.unpack(raw[-LOSSES.size :]), len(raw))
+    waiting = int.from_bytes(rest.read(16)[:8])
+    rest.read((_uvarint(rest) - 1) * STRETCH_BYTES + 1)
+    return Stored(stretches, waiting, *LOSSES.unpack(rest.read(LOSSES.size)), len(raw))
 
 
 def wait_stored(queue: Queue, partition: int = 0, **wanted: int) -> Stored:

@@ -135,10 +135,11 @@ def test_redrive_selects_by_key_and_time_and_passes_over_nothing(
         run(queue, "group", "redrive", queue.group, "--to", retry.topic, "--execute", *more)
         return [int(it.value()) for it in read(retry)[before:]]
 
-    assert copied("--key", "ada") == [1, 3]
-    assert copied("--since", since) == [3, 4]
     assert copied("--since", since, "--key", "bob") == [4]
-    assert (copied(), copied("--key", "ada")) == ([1, 2, 3, 4], [])
+    assert copied("--key", "ada") == [1, 3]
+    assert copied("--since", since) == []
+    assert copied("--since", since, "--from-beginning") == [3, 4]
+    assert (copied(), copied("--key", "ada")) == ([2], [])
     queue.configure({"chronik.share.delay.ms": 600_000})
     assert "waits for 10 min again" in run(queue, "group", "redrive", queue.group, "--to", topic).stderr
 

@@ -163,30 +163,25 @@ def test_deleted_jobs_count_as_expired(one_node: Cluster, topic: str, is_loaded:
     assert wait_stored(queue, stretches=0).expired == 21
 
 
-@pytest.mark.parametrize("is_loaded", [True, False], ids=["loaded", "after-a-kill"])
-def test_compacted_jobs_count_as_expired(start_broker, topic: str, is_loaded: bool) -> None:
+def test_jobs_that_are_compacted_while_the_group_has_no_delay_count_as_expired(start_broker, topic: str) -> None:
     broker = start_broker(SMALL_JOURNAL | QUICK | {"log.cleaner.backoff.ms": "50"})
     queue = delayed(broker.bootstrap, topic, config={"segment.ms": 100, "min.cleanable.dirty.ratio": 0})
     queue.append(jobs([now_ms() - 60_000] * 100, [b"%d" % (offset % 10) for offset in range(100)]))
     member = Member(queue)
     look(member, 100)
+    broker.kill9()
+    broker.start()
 
+    queue.configure({DELAY: -1})
     set_config(broker.bootstrap, topic, {"cleanup.policy": "compact"})
     # Only a closed segment is compacted.
     closers: list[int] = []
     close = lambda: closers.append(queue.append(jobs([now_ms()], [b"closer %d" % len(closers)])))
     wait_until("the compaction", PATIENCE_S, lambda: close() or read(queue)[0].offset() == 90)
-    if not is_loaded:
-        broker.kill9()
-        broker.start()
 
     queue.configure({DELAY: 0})
-    found = finish(member, 10 + len(closers))
-    # For a second, the leader keeps the batch that it has read before the compaction. Then no job is lost.
-    removed = 0 if is_loaded and 0 in found else 90
-    found += finish(member, 90 - removed)
-    assert sorted(found) == [*range(removed, 100), *closers]
-    assert wait_stored(queue, stretches=0).expired == removed
+    assert sorted(finish(member, 10 + len(closers))) == [*range(90, 100), *closers]
+    assert wait_stored(queue, stretches=0).expired == 90
 
 
 def test_retention_by_time_spares_waiting_jobs(start_broker, topic: str) -> None:

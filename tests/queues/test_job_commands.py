@@ -163,8 +163,7 @@ def test_lost_records_are_shown_with_their_group_after_a_restart(one_node: Clust
 
     with kill_and_start(one_node, queue.leader()):
         queue.wait_drained()
-        given_up, expired = warnings(queue)
-        assert "has dropped 3 records" in given_up and "errors.deadletterqueue.topic.name" in given_up
+        (expired,) = warnings(queue)
         assert "has lost 2 records" in expired and "retention" in expired
         wait_figures(queue, given_up=3, expired=2)
         assert [metric(one_node, queue, it) for it in ("given_up_records", "expired_records")] == [3, 2]
@@ -172,24 +171,6 @@ def test_lost_records_are_shown_with_their_group_after_a_restart(one_node: Clust
         prometheus.wait_for(f'ALERTS{{alertname="ChronikShareGroupLosesRecords",group="{queue.group}"}}')
     run(queue, "group", "reset-offsets", queue.group, "--all-topics", "--to-latest", "--execute")
     assert warnings(queue) == []
-
-
-@pytest.mark.parametrize(
-    ("config", "words"),
-    [
-        ({}, None),
-        ({"retention.bytes": 1 << 30}, "has retention.bytes"),
-        ({"cleanup.policy": "compact", "retention.bytes": 1 << 30}, "is compacted"),
-        ({"retention.ms": MINUTE_MS}, "deletes records before they are due"),
-    ],
-)
-def test_doctor_warns_of_a_topic_that_can_remove_waiting_records(one_node: Cluster, topic: str, config, words):
-    queue = Queue(one_node.bootstrap, topic, config=config)
-    run(queue, "group", "reset-offsets", queue.group, "--share", "--topic", topic, "--to-earliest", "--execute")
-    assert warnings(queue) == []
-    queue.configure({DELAY: 10 * MINUTE_MS})
-    assert [f"{topic} {words}" in it for it in warnings(queue)] == [True] * bool(words)
-    run(queue, "group", "delete", queue.group)
 
 
 def test_cancelled_records_are_not_delivered_and_held_ones_are_refused(one_node: Cluster, topic: str):

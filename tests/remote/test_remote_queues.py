@@ -5,10 +5,14 @@ from pathlib import Path
 
 import pytest
 
+from queues.jobs import DELAY, finish, jobs
 from queues.sharing import ACCEPT, RELEASE, Member, Queue
+from queues.test_delay import log_start
+from queues.test_job_retention import DAY_MS, begin, limit
 from remote.remotes import TIERED, remote, wait_uploaded
 from remote.test_remote_attach import listing
-from support.deadline import PATIENCE_S, wait_until
+from support.batches import now_ms
+from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import Broker
 
 pytestmark = pytest.mark.chronik_only
@@ -65,3 +69,19 @@ def test_a_group_follows_an_attached_topic_over_a_kill(started: Callable[..., Br
     end = original.produce(5) + 5
     wait_until("the partition to be served", PATIENCE_S, lambda: member.queue.offsets()[0][1] == end - 1_000)
     accept_up_to(member, 1_000, end)
+
+
+def test_retention_in_the_bucket_counts_from_the_due_time(started: Callable[..., Broker], tmp_path: Path):
+    broker = started(tmp_path / "bucket")
+    queue = Queue(broker.bootstrap, "orders", 1, {DELAY: 30 * DAY_MS}, TIERED | {"retention.ms": -1})
+    for age_days in (38, 8):
+        queue.append(jobs([now_ms() - age_days * DAY_MS] * 10))
+        wait_uploaded(broker.bootstrap, "orders")
+    begin(queue)
+
+    limit(queue, f"retention.ms={7 * DAY_MS}")
+
+    assert watch("the retention", lambda: log_start(queue), bool) == 10
+    queue.configure({DELAY: 7 * DAY_MS})
+    assert finish(Member(queue), 10) == list(range(10, 20))
+    wait_until("the retention of finished jobs", PATIENCE_S, lambda: log_start(queue) == 20)

@@ -1,0 +1,83 @@
+"""Retention and compaction spare a job until it has been due for the whole retention."""
+
+import json
+
+import pytest
+
+from queues.conftest import QUICK
+from queues.jobs import ANY_TIME, DELAY, HOUR_MS, finish, jobs
+from queues.sharing import Member, Queue
+from queues.test_dead_letters import read
+from queues.test_delay import log_start
+from queues.test_share_commands import run
+from support.batches import now_ms
+from support.clusters import Cluster
+from support.deadline import PATIENCE_S, wait_until, watch
+from support.harness import SMALL_JOURNAL
+
+pytestmark = pytest.mark.chronik_only
+
+DAY_MS = 24 * HOUR_MS
+EAGER = SMALL_JOURNAL | QUICK | {"log.retention.check.interval.ms": "50", "log.cleaner.backoff.ms": "50"}
+# Each batch with a later timestamp begins a segment.
+KEEPS_ALL: dict[str, object] = {"retention.ms": -1, "segment.ms": 1, "min.cleanable.dirty.ratio": 0}
+
+
+def begin(queue: Queue, offset: int = 0) -> None:
+    """Makes the group read the topic, without a member."""
+    words = ("--share", "--topic", queue.topic, "--to-offset", offset, "--execute")
+    run(queue, "group", "reset-offsets", queue.group, *words)
+
+
+def limit(queue: Queue, setting: str) -> None:
+    run(queue, "config", "set", "--topic", queue.topic, setting, "--yes")
+
+
+def test_retention_counts_from_the_due_time_without_a_member(cluster: Cluster, topic: str) -> None:
+    cluster.start(EAGER)
+    queue, now = Queue(cluster.bootstrap, topic, settings={DELAY: 30 * DAY_MS}, config=KEEPS_ALL), now_ms()
+    other = Queue(cluster.bootstrap, f"{topic}-other", config=KEEPS_ALL)
+    for it in (queue, other):
+        it.append(jobs([now - 38 * DAY_MS]))
+        it.append(jobs([now - 8 * DAY_MS] * 10))
+    begin(queue)
+
+    for it in (queue, other):
+        limit(it, f"retention.ms={7 * DAY_MS}")
+
+    assert watch("the retention", lambda: log_start(queue), bool) == 1
+    wait_until("the retention of a topic that the group does not read", PATIENCE_S, lambda: log_start(other) == 11)
+    queue.configure({DELAY: 7 * DAY_MS})
+    assert finish(Member(queue), 10) == list(range(1, 11))
+    wait_until("the retention of finished jobs", PATIENCE_S, lambda: log_start(queue) == 11)
+
+
+@pytest.mark.parametrize("setting", ["retention.bytes=1", "cleanup.policy=compact"])
+def test_size_and_compaction_wait_for_the_group(start_broker, topic: str, setting: str) -> None:
+    broker = start_broker(EAGER)
+    queue, now = Queue(broker.bootstrap, topic, settings={DELAY: DAY_MS}, config=KEEPS_ALL), now_ms()
+    for age_ms in (5, 4, 3, 2, 1):
+        queue.append(jobs([now - age_ms * 60_000] * 2, [b"key"] * 2))
+    begin(queue, 4)
+
+    limit(queue, setting)
+
+    first_offset = lambda: read(queue)[0].offset() if "compact" in setting else log_start(queue)
+    # Compaction keeps the last record of those that it may take.
+    assert watch("the cleanup", first_offset, bool) in (3, 4)
+    said = [it["message"] for it in json.loads(run(queue, "-o", "json", "doctor", status=None).stdout)]
+    assert any(f"of {topic} [0] waits at offset 4 for share group {queue.group}" in it for it in said), said
+    queue.configure({DELAY: 0})
+    assert finish(Member(queue), 6) == list(range(4, 10))
+    wait_until("the cleanup of finished jobs", PATIENCE_S, lambda: first_offset() >= 7)
+
+
+def test_doctor_names_the_record_that_holds_up_retention(one_node: Cluster, topic: str) -> None:
+    queue = Queue(one_node.bootstrap, topic, settings={DELAY: 0}, config=ANY_TIME | {"retention.ms": 2_000})
+    queue.append(jobs([now_ms() + 365 * DAY_MS]))
+    queue.append(jobs([now_ms() - HOUR_MS] * 800))
+    finish(Member(queue), 800)
+    run(queue, "group", "cancel", queue.group, "--topic", topic, "--partition", 0, "--offsets", 0, "--execute")
+    found = json.loads(run(queue, "-o", "json", "doctor", status=None).stdout)
+    (finding,) = [it for it in found if it["message"].startswith(f"{topic} [0] offset 0 has a timestamp")]
+    assert finding["level"] == "warning" and "topic delete-records" in finding["advice"]
