@@ -15,6 +15,7 @@ mod parquet;
 mod recall;
 mod remembered;
 mod rest;
+mod rewritten;
 mod schemas;
 mod session;
 mod source;

@@ -9,12 +9,13 @@ use chronik_model::table::Growth;
 use chronik_status::TableStatus;
 use chronik_table::iceberg::DataFile;
 use chronik_table::{
-    Change, Cleanup, Doubt, Offsets, Partitioner, Progress, Rounds, Shredded, Storage,
+    Change, Cleanup, Doubt, Offsets, Partitioner, Progress, Rollback, Rounds, Shredded, Storage,
     TARGET_FILE_BYTES, Table, TableError, TableResult,
 };
 
 use crate::memory::Share;
 use crate::recall::recall;
+use crate::rewritten::hidden_rollback;
 use crate::source::Consumer;
 use crate::stored::Stored;
 use crate::upserts::Upserts;
@@ -105,9 +106,7 @@ impl<'a> Session<'a> {
             .progress()
             .admit(source.origin(), settings.is_upsert)?;
         if table.rollback().is_some() {
-            // After a failure, the next session tries again.
-            drop(table.note_rollback());
-            return Err(TableError::RolledBack);
+            return Err(rolled_back(&mut table, None));
         }
         if writer.is_of_cluster {
             remembered.remember(source.client(), table.metadata())?;
@@ -132,6 +131,11 @@ impl<'a> Session<'a> {
             it.load(source.client(), stored, shredder.offset_column())?;
             recall(&mut source, it, table.progress(), fetch_bytes(&share))?;
             cuts = source.cuts(&uncrossed(remembered.growths(), table.progress()))?;
+        }
+        if !table.has_own_snapshot()
+            && let Some(found) = hidden_rollback(stored, &shredder, &mut source, upserts.as_mut())?
+        {
+            return Err(rolled_back(&mut table, Some(found)));
         }
         let schemas = Schemas::new(&writer.registry, &writer.topic, settings.format);
         let spec = settings.partition_spec.as_deref();
@@ -448,6 +452,12 @@ impl<'a> Session<'a> {
             outcome => outcome,
         }
     }
+}
+
+fn rolled_back(table: &mut Table<'_>, hidden: Option<Rollback>) -> TableError {
+    // After a failure, the next session tries again.
+    drop(table.note_rollback(hidden));
+    TableError::RolledBack
 }
 
 impl Target<'_> {

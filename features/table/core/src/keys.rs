@@ -65,6 +65,12 @@ pub struct Found {
 }
 
 impl Found {
+    /// Whether the table has a row for it.
+    #[must_use]
+    pub const fn has_row(self) -> bool {
+        self.row != NO_ROW
+    }
+
     /// Whether its last record was in another partition.
     #[must_use]
     pub const fn has_moved(self) -> bool {

@@ -20,17 +20,13 @@ pub enum Rollback {
 impl Rollback {
     /// Other engines build on our snapshots, so the newest of ours among the ancestors says which records there are.
     pub(crate) fn of(metadata: &Metadata, progress: &Progress) -> Option<Self> {
-        let is_ours = |it: &&Snapshot| in_summary(it, ENGINE.0) == Some(ENGINE.1);
-        let mut all = metadata.snapshots().iter().filter(is_ours);
-        let Some(current_id) = metadata.current_snapshot_id() else {
+        let mut all = metadata.snapshots().iter().filter(|it| is_ours(it));
+        if metadata.current_snapshot_id().is_none() {
             let has_lost_all =
                 metadata.snapshots().is_empty() && metadata.next_sequence_number() > 1;
             return (has_lost_all || all.next().is_some()).then_some(Self::Unknown);
-        };
-        let current = metadata.snapshot(current_id);
-        let ancestors =
-            std::iter::successors(current, |it| metadata.snapshot(it.parent_snapshot_id?));
-        let Some(ours) = ancestors.take(metadata.snapshots().len()).find(is_ours) else {
+        }
+        let Some(ours) = newest_own(metadata) else {
             return progress.is_rolled_back.then_some(Self::Unknown);
         };
         let Some(told) = in_summary(ours, Progress::PROPERTY) else {
@@ -41,6 +37,11 @@ impl Rollback {
             return Some(Self::Unknown);
         };
         (offsets != progress.offsets()).then_some(Self::To(offsets, complete_at_ms))
+    }
+
+    /// Whether [`Self::of`] can tell.
+    pub(crate) fn is_visible(metadata: &Metadata) -> bool {
+        metadata.current_snapshot_id().is_none() || newest_own(metadata).is_some()
     }
 
     /// Makes a snapshot with the same records show this by itself.
@@ -54,6 +55,17 @@ impl Rollback {
             summary.insert(Progress::PROPERTY.to_owned(), told.to_string().into());
         }
     }
+}
+
+/// Among the current snapshot and its ancestors.
+fn newest_own(metadata: &Metadata) -> Option<&Snapshot> {
+    let current = metadata.snapshot(metadata.current_snapshot_id()?);
+    let ancestors = std::iter::successors(current, |it| metadata.snapshot(it.parent_snapshot_id?));
+    (ancestors.take(metadata.snapshots().len())).find(|it| is_ours(it))
+}
+
+fn is_ours(snapshot: &Snapshot) -> bool {
+    in_summary(snapshot, ENGINE.0) == Some(ENGINE.1)
 }
 
 fn in_summary<'a>(snapshot: &'a Snapshot, key: &str) -> Option<&'a str> {

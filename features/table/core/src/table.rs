@@ -54,6 +54,8 @@ pub struct Change<'a> {
     pub partitioner: Option<&'a Partitioner>,
     /// From now on, no file that was written before this time may be added. See [`Table::clean_up`].
     pub cleaned_before_ms: i64,
+    /// A rollback that the snapshots do not show, and that this one is to show.
+    pub rollback: Option<Rollback>,
 }
 
 /// The size of a table.
@@ -136,17 +138,24 @@ impl<'a> Table<'a> {
         self.state.rollback()
     }
 
-    /// Sets [`Progress::is_rolled_back`], unless it is set.
+    /// Whether its snapshots can show a rollback. Otherwise only its files can.
+    #[must_use]
+    pub fn has_own_snapshot(&self) -> bool {
+        Rollback::is_visible(self.metadata())
+    }
+
+    /// Sets [`Progress::is_rolled_back`], unless it is set. See [`Change::rollback`] for `hidden`.
     ///
     /// # Errors
     /// Those of [`Self::commit`].
-    pub fn note_rollback(&mut self) -> TableResult<()> {
+    pub fn note_rollback(&mut self, hidden: Option<Rollback>) -> TableResult<()> {
         let mut progress = self.progress().clone();
         if std::mem::replace(&mut progress.is_rolled_back, true) {
             return Ok(());
         }
         self.commit(&Change {
             progress: Some(&progress),
+            rollback: hidden,
             ..Change::default()
         })
     }
@@ -294,7 +303,9 @@ impl<'a> Table<'a> {
             ));
         }
         // Appended rows are right whatever another engine did to the files. A merge or a position delete is not.
-        if self.progress().upsert || !change.removed.is_empty() {
+        // Our snapshot would also vouch for files that may hide a rollback.
+        let may_hide = !Rollback::is_visible(&current.version.metadata);
+        if self.progress().upsert || !change.removed.is_empty() || may_hide {
             current.check_snapshot(self.metadata().current_snapshot_id())?;
         }
         let mut names = change
@@ -338,7 +349,7 @@ impl<'a> Table<'a> {
         }
         // Only a change that brings its own offsets ends a rollback.
         if change.progress.is_none_or(|it| it.is_rolled_back)
-            && let Some(rollback) = current.rollback()
+            && let Some(rollback) = change.rollback.clone().or_else(|| current.rollback())
         {
             rollback.keep_in(&mut snapshot);
         }
