@@ -8,6 +8,7 @@ use chronik_model::TopicName;
 
 /// Topics whose settings one request asks for.
 const AT_ONCE: usize = 200;
+const HOLD: &str = "chronik.retention.hold.offsets";
 
 /// The keys for which [`Settings::harm`] can find any.
 pub(super) const KEYS: [&str; 9] = [
@@ -50,9 +51,13 @@ impl Settings {
         for some in names.chunks(AT_ONCE) {
             let resources = Vec::from_iter(some.iter().cloned().map(ConfigResource::Topic));
             let answers = client.ask_any(&calls::describe_configs(&resources, &[]))?;
+            // A hold is shown only to who names it.
+            let held = client.ask_any(&calls::describe_configs(&resources, &[HOLD.to_owned()]))?;
             all.extend(some.iter().map(|name| {
                 let ConfigValues { own, inherited } = answers.get(name.as_str())?.as_ref().ok()?;
-                let (own, inherited) = (own.clone(), inherited.clone());
+                let (mut own, inherited) = (own.clone(), inherited.clone());
+                let hold = held.get(name.as_str()).and_then(|it| it.as_ref().ok());
+                own.extend(hold.into_iter().flat_map(|it| it.own.clone()));
                 Some(Self { own, inherited })
             }));
         }
@@ -92,9 +97,7 @@ impl Settings {
             old.as_deref() == Some(from) && new != old
         };
         let (compacted, compacts) = (self.has_policy("compact"), new.has_policy("compact"));
-        let holds = new
-            .value("chronik.retention.hold.offsets")
-            .is_some_and(|it| !it.is_empty());
+        let holds = new.value(HOLD).is_some_and(|it| !it.is_empty());
         let holds_less =
             is_lower("chronik.retention.hold.ms") || is_lower("chronik.retention.hold.bytes");
         let rules = [
