@@ -196,10 +196,12 @@ def test_producers_do_not_wait_for_the_bucket_and_retention_only_up_to_its_bound
     lake.write("t", numbered(10, 20))
     lake.wait_trouble("t", "waiting", "s3://bucket/lake")
     assert any("half of the topic's retention" in it["message"] for it in lake.findings())
+    set_config(lake.bootstrap, "t", OFF)
     delete_records(lake.bootstrap, TopicPartition("t", 0, 25))
     lake.broker.stop()
     store.fault = sound
     lake.broker.start()
+    set_config(lake.bootstrap, "t", TABLE)
     assert lake.settle("t")["missed_offsets"] == 15
     assert [it[1] for it in raw(lake.rows("t"))] == [*range(10), *range(25, 30)]
     (gap,) = json.loads(lake.table("t").properties["chronik.offsets"])["gaps"]
@@ -308,6 +310,8 @@ def test_a_record_too_large_to_read_stops_only_its_partition(lake: Lake) -> None
     lake.write("t", [{"partition": 0, "value": "v1"}, {"partition": 1, "value": "v2"}])
     stopped = lake.wait_trouble("t", "stopped", "before offset 2 of partition 0")
     watch("the other partition", lambda: [it["value"] for it in lake.rows("t")], lambda it: it == [b"v0", b"v2"])
+    set_config(lake.bootstrap, "t", OFF)
     lake.follow(stopped, "delete-records")
+    set_config(lake.bootstrap, "t", TABLE)
     assert_values(lake, range(3))
     assert lake.status("t")["missed_offsets"] == 1

@@ -187,8 +187,8 @@ def test_at_level_2_a_deletion_waits_for_a_writer_that_has_not_reached_its_table
     assert len(lake.rows("t")) == 6
 
 
-def test_at_level_2_a_topic_that_has_no_writer_is_deleted(request: pytest.FixtureRequest, new_lake: NewLake) -> None:
-    without_url, target = serve(request, ChronikBroker(scratch(request), SMALL | LEVEL_2)), new_lake(LEVEL_2)
+def test_a_topic_that_has_no_writer_is_deleted(request: pytest.FixtureRequest, new_lake: NewLake) -> None:
+    without_url, target = serve(request, ChronikBroker(scratch(request), SMALL)), new_lake()
     create_topic(without_url.bootstrap, "t", 1, TABLE)
     write_records(without_url.bootstrap, "t", numbered(0, 5))
     mirror = Mirror("t", without_url, target.broker)

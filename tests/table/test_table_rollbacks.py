@@ -115,5 +115,5 @@ def test_a_caller_who_sees_no_status_can_not_delete_the_topic(new_lake: Callable
     make_current(lake, fill(lake))
     wait_stopped(lake)
     lake.run("acl", "create", "--allow=User:admin", "--operation=describe", "--cluster")
-    said = said_by(lake.bootstrap, "topic", "delete", "t", "--timeout", "2s", status=1)
-    assert "you lack Describe" in said and len(consumed(lake.bootstrap, "t")) == 14
+    said = said_by(lake.bootstrap, "topic", "delete", "t", status=1)
+    assert "with Describe on the cluster" in said and len(consumed(lake.bootstrap, "t")) == 14

@@ -1,4 +1,4 @@
-//! How far retention and compaction wait for the reader of `chronik.retention.hold.offsets` (rule J30).
+//! How far retention and compaction wait for a table, or another reader with a hold (rule J30).
 //!
 //! ```text
 //!  log start      hold                                               log end

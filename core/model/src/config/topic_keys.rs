@@ -45,7 +45,7 @@ config_keys! { TOPIC:
     "chronik.table.enable" Boolean ["false"] ANY, PerTopic Honoured
         "Writes the topic to an Apache Iceberg table below chronik.table.url.";
     "chronik.table.flush.timestamp" Long [] at_least(0), PerTopic Honoured Internal
-        "When a commit to the table was last asked for, in milliseconds since 1970. The command table flush sets it.";
+        "The number of the last flush of the table. A higher one asks for a flush.";
     "chronik.table.format" String ["binary"] Validator::OneOf(&["binary", "text", "json"]), PerTopic Honoured
         "How the table reads values that name no schema: as one column of binary or of text, or as json by the latest JSON Schema of the subject TOPIC-value.";
     "chronik.table.id" String [] ANY, PerTopic Honoured Internal

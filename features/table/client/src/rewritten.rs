@@ -31,13 +31,16 @@ struct Tail<'a, 'b> {
     is_lost: bool,
 }
 
-/// What the files have, if that is less than the table's offsets say.
+/// What the files have, if that is less than the table's offsets say and no snapshot can show it.
 pub(crate) fn hidden_rollback(
     stored: Stored<'_>,
     shredder: &Shredder,
     source: &mut Source<'_>,
     upserts: Option<&mut Upserts<'_>>,
 ) -> TableResult<Option<Rollback>> {
+    if stored.table.has_own_snapshot() {
+        return Ok(None);
+    }
     let told = stored.table.progress();
     let (filed, starts) = (ends_of_files(stored, shredder)?, source.starts()?);
     let (mut read, mut ends, mut is_lost) = (told.clone(), Offsets::new(), false);
@@ -84,7 +87,8 @@ fn ends_of_files(stored: Stored<'_>, shredder: &Shredder) -> TableResult<Offsets
 impl Tail<'_, '_> {
     fn read(&mut self, source: &mut Source<'_>, read: &mut Progress) -> TableResult<()> {
         loop {
-            if self.is_lost || !self.offsets.keys().any(|it| self.wants(*it, read)) {
+            let is_wanted = |it: &i32| self.wants(*it, read.position(*it).offset, read);
+            if !self.offsets.keys().any(is_wanted) {
                 return Ok(());
             }
             let before = read.offsets();
@@ -108,16 +112,12 @@ impl Consumer for Tail<'_, '_> {
         }
     }
 
-    fn is_full(&self) -> bool {
-        self.is_lost
-    }
-
     fn has_rows(&self) -> bool {
         false
     }
 
-    fn wants(&self, partition: i32, progress: &Progress) -> bool {
-        (self.offsets.get(&partition)).is_some_and(|end| progress.position(partition).offset < *end)
+    fn wants(&self, partition: i32, offset: i64, _progress: &Progress) -> bool {
+        !self.is_lost && (self.offsets.get(&partition)).is_some_and(|end| offset < *end)
     }
 
     fn take(
@@ -127,9 +127,6 @@ impl Consumer for Tail<'_, '_> {
         record: &RecordView<'_>,
         _progress: &Progress,
     ) -> TableResult<()> {
-        if (self.offsets.get(&partition)).is_none_or(|end| record.offset.0 >= *end) {
-            return Ok(());
-        }
         let found = match &mut self.upserts {
             Some(it) => it.find(client, partition, record, None)?,
             None => None,

@@ -132,9 +132,8 @@ impl<'a> Session<'a> {
             recall(&mut source, it, table.progress(), fetch_bytes(&share))?;
             cuts = source.cuts(&uncrossed(remembered.growths(), table.progress()))?;
         }
-        if !table.has_own_snapshot()
-            && let Some(found) = hidden_rollback(stored, &shredder, &mut source, upserts.as_mut())?
-        {
+        let stored = Stored::of(warehouse, &table, upserts.as_ref());
+        if let Some(found) = hidden_rollback(stored, &shredder, &mut source, upserts.as_mut())? {
             return Err(rolled_back(&mut table, Some(found)));
         }
         let schemas = Schemas::new(&writer.registry, &writer.topic, settings.format);
