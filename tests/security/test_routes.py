@@ -107,6 +107,7 @@ def own_requests(topic_id: bytes) -> list[tuple[int, bytes, bytes | None]]:
     text, number, partition = wire.string, lambda it: struct.pack(">i", it), topic_id + bytes(4)
     shares = lambda group: number(1) + text(group) + number(1) + partition + bytes(8) + number(9)
     cancel = lambda group: text(group) + text("pay.t") + number(0) + struct.pack(">qq", 0, 1)
+    change = lambda group: text(group) + text("pay.t") + number(0) + b"\2" + number(1) + struct.pack(">qq", 0, 1)
     return [
         (10005, json.dumps({"topic_id": list(topic_id), "setting": "chronik.schema.decode"}).encode(), b""),
         (10006, b"\0" + text("pay.t"), TOPIC),
@@ -129,6 +130,8 @@ def own_requests(topic_id: bytes) -> list[tuple[int, bytes, bytes | None]]:
         (10015, shares("ann.q"), TOPIC),
         (10016, cancel("pay.q"), GROUP),
         (10016, cancel("ann.q"), TOPIC),
+        (10018, change("pay.q"), GROUP),
+        (10018, change("ann.q"), TOPIC),
         (10017, text("pay.t") + b"\0", TOPIC),
         (10017, text("pay.t") + b"\1\3", TOPIC),
         (10017, text("ann.t") + b"\2" + number(0) + bytes(8), CLUSTER),

@@ -168,13 +168,21 @@ fn entries_in(
 /// # Errors
 /// Those of [`Client::call`], and [`ClientError::Refused`] without DescribeConfigs on the cluster.
 pub fn resources(client: &mut Client) -> ClientResult<Vec<(&'static str, String)>> {
-    let groups = client.ask_any(&calls::list_config_resources(ConfigResource::Group))?;
-    let groups = groups.or_refused("list the settings")?.into_iter();
+    let groups = groups_with_settings(client)?.into_iter();
     let mut all = Vec::from_iter(groups.map(|it| ("group", it)));
     let subscriptions = super::clients::subscriptions(client)?.into_iter();
     all.extend(subscriptions.map(|it| ("client-metrics", it)));
     all.sort_unstable();
     Ok(all)
+}
+
+/// The ids of those groups. Apache Kafka names all.
+///
+/// # Errors
+/// As [`resources`].
+pub fn groups_with_settings(client: &mut Client) -> ClientResult<Vec<String>> {
+    let groups = client.ask_any(&calls::list_config_resources(ConfigResource::Group))?;
+    Ok(Vec::from_iter(groups.or_refused("list the settings")?))
 }
 
 /// A request for these keys of a resource, or for all, with a question that only Chronik answers.

@@ -1,14 +1,15 @@
 //! Consumer groups, share groups and streams groups.
 
-mod cancel;
 mod copies;
 mod describe;
+mod jobs;
 mod lag;
 mod offsets;
 mod progress;
 mod redrive;
 mod reset;
 mod shared;
+mod standings;
 mod streams;
 mod waiting;
 mod words;
@@ -21,15 +22,16 @@ use chronik_protocol::messages::DeleteGroupsRequest;
 use serde::Serialize;
 
 use super::{Outcomes, outcome};
-pub use cancel::{Cancel, Cancelled};
 pub use copies::{Copier, CopyOutcome, RecordCopy};
 pub use describe::{Group, GroupMember, Position, describe};
+pub use jobs::{ChangedJobs, JobAction, JobChange, Jobs};
 pub use lag::{GroupLag, Lags, lags};
 pub use offsets::{Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets, unread};
 pub(crate) use redrive::read_as;
 pub use redrive::{DeadLetter, DeadLetters, Redrive, Redriven, dead_letters};
 pub use reset::{Move, ResetTo, TopicSelection, reset, reset_each, reset_shared};
 pub use shared::{Records, Stored, Unfinished, has_started};
+pub(crate) use shared::{is_share_group, ordered_backlogs};
 pub use streams::Tasks;
 pub use waiting::{BlockingKey, WaitingRecord};
 pub use words::{age, blocked_letters};

@@ -14,7 +14,7 @@ use self::limits::Settings;
 pub(crate) use self::settings::{is_guarded, of_settings};
 use crate::brokers::{Brokers, Leaders, Logs, leaders_of};
 use crate::configs::words;
-use crate::groups::Unread;
+use crate::groups::{self, Unread};
 use crate::topics;
 
 /// Most reasons that a text names.
@@ -66,12 +66,19 @@ impl Losses {
         let mut losses = Self::default();
         for (name, settings) in names.iter().zip(Settings::read(client, names)?) {
             let why = match settings.map(|it| it.has_policy("compact")) {
-                Some(true) => {
-                    "is compacted, and its keys move to other partitions: their old values stay, and no later value or tombstone removes them"
-                }
-                Some(false) => continue,
-                None => "may be compacted, and you may not read its settings",
+                Some(true) => Some(
+                    "is compacted, and its keys move to other partitions: their old values stay, and no later value or tombstone removes them",
+                ),
+                Some(false) => None,
+                None => Some("may be compacted, and you may not read its settings"),
             };
+            let mut reasons = Vec::from_iter(why.map(|it| format!("{name} {it}")));
+            reasons.extend(groups::ordered_backlogs(client, name)?.iter().map(|group| format!(
+                "{name} has unfinished or waiting jobs for {group}: keys move to other partitions, where their new jobs pass the old ones"
+            )));
+            if reasons.is_empty() {
+                continue;
+            }
             let checked = topics::add_partitions(client, std::slice::from_ref(name), count, true)?;
             let is_refused = |error: &ClientError| !error.is_transient();
             if checked
@@ -82,8 +89,9 @@ impl Losses {
             }
             let leaders = leaders_of([&client.topic(name, IfMissing::Fail)?]);
             let logs = Brokers::default().logs_with_retries(client, &leaders);
-            let has_records = records_in(&leaders, &logs) != Some(0);
-            (losses.reasons).extend(has_records.then(|| format!("{name} {why}")));
+            if records_in(&leaders, &logs) != Some(0) {
+                losses.reasons.extend(reasons);
+            }
         }
         Ok(losses)
     }

@@ -11,6 +11,7 @@ pub mod guard;
 mod known_offsets;
 pub mod own_topics;
 pub mod partitions;
+pub mod queues;
 pub mod quotas;
 pub mod records;
 pub mod tables;

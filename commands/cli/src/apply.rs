@@ -1,4 +1,4 @@
-//! `apply` and `export`: topics, users, ACLs and quotas as YAML files.
+//! `apply` and `export`: topics, users, ACLs, quotas and the settings of groups as YAML files.
 //!
 //! The files are read into a [`Wanted`], and the cluster into a [`Current`]. A pure function makes a plan of the two.
 //! The brokers validate the whole plan, as far as Kafka's protocol allows, before its first change is made.
@@ -21,6 +21,7 @@ mod yaml;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chronik_admin::configs;
 use chronik_admin::guard::Losses;
 use chronik_client::{Client, ClientError, ClientResult, described, system};
 use clap::{Args, ValueEnum};
@@ -48,10 +49,10 @@ pub struct ApplyArgs {
     /// Change nothing: show the plan with the records that it deletes, and exit with 3 if the cluster differs.
     #[arg(long)]
     dry_run: bool,
-    /// Remove the other settings, ACLs, quotas and mechanisms of the topics, principals and clients in the files.
+    /// Remove the other settings, ACLs, quotas and mechanisms of the topics, groups, principals and clients in the files.
     #[arg(long)]
     prune: bool,
-    /// Delete everything of these kinds that the files do not list, except internal topics, and your own user with its permissions.
+    /// Delete everything of these kinds that the files do not list, except internal topics, and your own user with its permissions. Of groups, only the settings go.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     delete_unlisted: Vec<Kind>,
     /// Allow changes that destroy records, such as a lower retention, more partitions of a compacted topic, or the deletion of a topic.
@@ -75,6 +76,7 @@ enum Kind {
     Users,
     Acls,
     Quotas,
+    Groups,
 }
 
 described! {
@@ -93,7 +95,13 @@ described! {
 }
 
 impl Kind {
-    const ALL: [Self; 4] = [Self::Topics, Self::Users, Self::Acls, Self::Quotas];
+    const ALL: [Self; 5] = [
+        Self::Topics,
+        Self::Users,
+        Self::Acls,
+        Self::Quotas,
+        Self::Groups,
+    ];
 
     const fn name(self) -> &'static str {
         match self {
@@ -101,6 +109,7 @@ impl Kind {
             Self::Users => "users",
             Self::Acls => "acls",
             Self::Quotas => "quotas",
+            Self::Groups => "groups",
         }
     }
 }
@@ -186,7 +195,12 @@ fn checked_plan(
 ) -> ClientResult<(Current, Plan, Passwords)> {
     let documents = files::documents(&args.files, mistakes);
     let wanted = Wanted::of(&documents, args.strimzi_cluster.as_deref(), mistakes)?;
-    let current = Current::read(client, &wanted.kinds, |it| wanted.topics.contains_key(it))?;
+    let mut current = Current::read(client, &wanted.kinds, |it| wanted.topics.contains_key(it))?;
+    let mut groups = Vec::from_iter(wanted.groups.keys().cloned());
+    if args.delete_unlisted.contains(&Kind::Groups) {
+        groups.extend(configs::groups_with_settings(client)?);
+    }
+    current.read_groups(client, groups)?;
     let mut plan = plan::plan(&wanted, &current, args, mistakes)?;
     let mut passwords = Passwords::new();
     for name in plan.changes.iter().filter_map(Change::needs_password) {

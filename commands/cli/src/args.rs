@@ -22,6 +22,7 @@ use crate::consume::ConsumeArgs;
 use crate::dump_log::DumpLogArgs;
 use crate::lists::{GroupListArgs, TopicListArgs};
 use crate::produce::{InputArgs, parse_delay_ms};
+use crate::queue::{JobArgs, QueueCommand};
 use crate::quota::QuotaCommand;
 use crate::relay::RelayArgs;
 use crate::schema::{EncodeArgs, SchemaArgs};
@@ -104,6 +105,9 @@ pub enum ClientCommand {
     /// List, describe, move and delete consumer groups, share groups and streams groups.
     #[command(subcommand)]
     Group(GroupCommand),
+    /// Create a queue for jobs. The `group` commands look after it.
+    #[command(subcommand)]
+    Queue(QueueCommand),
     /// List transactions and producers, and end those that hang.
     #[command(subcommand, alias = "txn")]
     Transaction(TransactionCommand),
@@ -122,9 +126,9 @@ pub enum ClientCommand {
     /// Set, list and delete the quotas of users, client ids and addresses.
     #[command(subcommand)]
     Quota(QuotaCommand),
-    /// Make topics, their settings, users, ACLs and quotas equal to YAML files.
+    /// Make topics, their settings, those of groups, users, ACLs and quotas equal to YAML files.
     Apply(ApplyArgs),
-    /// Print topics, their settings, users, ACLs and quotas as a file for `apply`.
+    /// Print topics, their settings, those of groups, users, ACLs and quotas as a file for `apply`.
     Export(ExportArgs),
     /// Look after the nodes of a cluster.
     #[command(subcommand)]
@@ -171,7 +175,7 @@ pub struct TopicAlterArgs {
     /// Also add partitions to an internal topic. The cluster then no longer finds what it keeps there.
     #[arg(long)]
     pub internal: bool,
-    /// Also add partitions to a compacted topic with records. The old values of keys that move then stay for ever.
+    /// Also add partitions where keys must not move: to a compacted topic, or while a group with order by key has unfinished jobs.
     #[arg(long, short)]
     pub yes: bool,
     /// How to go about it.
@@ -301,8 +305,10 @@ pub enum GroupCommand {
     },
     /// Move the committed offsets of a group without members; without --execute, show what would be.
     ResetOffsets(GroupResetArgs),
-    /// Keep a share group from getting some records; without --execute, check that it can be done.
-    Cancel(crate::group::CancelArgs),
+    /// Keep a share group from getting some records; without --execute, show what would be.
+    Cancel(JobArgs),
+    /// Make records of a share group due that wait for their time or in a back-off; without --execute, show what would be.
+    RunNow(JobArgs),
     /// Copy the records that a share group has given up, or has dead letters of, back to their topics; without --execute, count them.
     Redrive(RedriveArgs),
     /// Copy each record to another topic when it is due in a share group, so that any consumer gets delayed records.

@@ -1,17 +1,18 @@
-//! `group list|describe|reset-offsets|cancel|redrive|relay|delete|delete-offsets`.
+//! `group list|describe|reset-offsets|cancel|run-now|redrive|relay|delete|delete-offsets`.
 
 use std::fs::File;
 use std::io::Read;
-use std::ops::RangeInclusive;
 use std::path::Path;
 
-use chronik_admin::groups::{self, Cancel, Group, Move, Position, Redrive, age, blocked_letters};
+use chronik_admin::groups::{
+    self, Group, JobAction, Move, Position, Redrive, age, blocked_letters,
+};
 use chronik_client::calls::CommittedOffset;
-use chronik_client::{Client, ClientError, ClientResult, now_ms, parse_topic, plain};
-use chronik_model::{PartitionIndex, TopicName, calendar};
+use chronik_client::{Client, ClientError, ClientResult, now_ms, plain};
+use chronik_model::calendar;
 use serde_json::{Value, json};
 
-use crate::args::{GlobalArgs, GroupCommand, GroupResetArgs, RedriveArgs, parse_non_empty};
+use crate::args::{GlobalArgs, GroupCommand, GroupResetArgs, RedriveArgs};
 use crate::output::{Output, of_outcomes, unless_dry, warn};
 use crate::table::Table;
 use crate::terminal::Prompt;
@@ -19,27 +20,7 @@ use crate::{relay, text};
 
 /// A file of offsets is smaller.
 const MAX_FILE_BYTES: u64 = 64 << 20;
-const DRY_RUN: &str = "\nNothing was changed. Add --execute to do it.";
-
-/// Arguments of `group cancel`.
-#[derive(Debug, Clone, clap::Args)]
-pub struct CancelArgs {
-    /// The share group.
-    #[arg(value_parser = parse_non_empty)]
-    pub group: String,
-    /// Topic of the records.
-    #[arg(long, value_parser = parse_topic)]
-    pub topic: TopicName,
-    /// Their partition.
-    #[arg(long, value_parser = clap::value_parser!(i32).range(0..))]
-    pub partition: i32,
-    /// One offset, or the first and the last (3-5).
-    #[arg(long, value_name = "FIRST[-LAST]", value_parser = Cancel::parse_offsets)]
-    pub offsets: RangeInclusive<i64>,
-    /// Do it.
-    #[arg(long)]
-    pub execute: bool,
-}
+pub(crate) const DRY_RUN: &str = "\nNothing was changed. Add --execute to do it.";
 
 /// Runs a `group` command.
 pub(crate) fn run(
@@ -63,17 +44,8 @@ pub(crate) fn run(
             let moves = reset(args, client)?;
             Ok(Output::from(Table::of(&moves)).note_if(!args.execute, DRY_RUN))
         }
-        GroupCommand::Cancel(args) => {
-            let cancel = Cancel {
-                group: args.group.clone(),
-                topic: args.topic.clone(),
-                partition: PartitionIndex(args.partition),
-                offsets: args.offsets.clone(),
-                execute: args.execute,
-            };
-            let rows = [cancel.run(client)?];
-            Ok(Output::from(Table::of(&rows)).note_if(!args.execute, DRY_RUN))
-        }
+        GroupCommand::Cancel(args) => args.run(JobAction::Cancel, client),
+        GroupCommand::RunNow(args) => args.run(JobAction::RunNow, client),
         GroupCommand::Redrive(args) => redrive(args, client),
         GroupCommand::Relay(args) => relay::run(args, client, globals).map(|()| Output::streamed()),
         GroupCommand::Delete { groups, dry_run } => {

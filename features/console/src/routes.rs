@@ -47,6 +47,7 @@ pub(crate) const ROUTES: &[Route] = &[
     queues::WAITING,
     queues::DEAD_LETTERS,
     queues::CANCEL,
+    queues::RUN_NOW,
     queues::REDRIVE,
     transactions::LIST,
     clients::LIST,

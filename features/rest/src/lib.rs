@@ -12,6 +12,7 @@ mod admin;
 mod body;
 mod consumer;
 mod format;
+mod jobs;
 mod json_key;
 mod lists;
 mod produce;

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use chronik_admin::groups::JobAction;
 use chronik_http::{Head, Response, decoded};
 use chronik_model::{PartitionIndex, TopicName};
 use chronik_settings::{HostPort, ServerConfig};
@@ -14,7 +15,7 @@ use crate::raw::{Fields, is_foreign, unknown};
 use crate::refusal::{
     BAD_REQUEST, Done, FORBIDDEN, NO_PARTITION, NO_TOPIC, Refusal, WRONG_MEDIA_TYPE,
 };
-use crate::{Call, lists, produce, read};
+use crate::{Call, jobs, lists, produce, read};
 
 /// Of a path with its query.
 const MAX_URL_BYTES: usize = 8 << 10;
@@ -68,6 +69,8 @@ pub(crate) enum Whole {
     Create(String),
     /// With the group and the name.
     Instance(String, String, Operation),
+    /// Of this share group.
+    Jobs(String, JobAction),
 }
 
 /// How callers reach the port.
@@ -138,6 +141,7 @@ impl Action {
             Self::Whole(Whole::Instance(_, _, Operation::Read)) => {
                 (&["timeout", "max_bytes"], false)
             }
+            Self::Whole(Whole::Jobs(..)) => (&[], true),
             Self::Stream(_) | Self::Whole(_) => (&[], false),
         };
         let mut found: Vec<(String, String)> = Vec::new();
@@ -192,6 +196,7 @@ impl Call<'_> {
             Whole::Offsets(name, index) => lists::offsets(self, name, *index)?,
             Whole::Records(name, index) => return read::without_state(self, name, *index),
             Whole::Produce(name, index) => return produce::records(self, name, *index, body),
+            Whole::Jobs(group, action) => return jobs::change(self, (group, *action), body),
             Whole::Create(group) => consumer::create(self, group, body)?,
             Whole::Instance(group, name, operation) => {
                 return consumer::operate(self, (group, name), *operation, body);
@@ -274,6 +279,12 @@ fn action(method: &str, path: &[&str]) -> Option<Done<Action>> {
             ("GET", ["records"]) => place(name, index, Whole::Records),
             _ => return None,
         },
+        ("POST", ["share-groups", group, "cancel"]) => {
+            Ok(Whole::Jobs(decoded(group), JobAction::Cancel))
+        }
+        ("POST", ["share-groups", group, "run-now"]) => {
+            Ok(Whole::Jobs(decoded(group), JobAction::RunNow))
+        }
         ("POST", ["consumers", group]) => Ok(Whole::Create(decoded(group))),
         (_, ["consumers", group, "instances", name, rest @ ..]) => {
             let operation = Operation::of(method, rest)?;

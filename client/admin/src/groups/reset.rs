@@ -1,9 +1,12 @@
 //! Moves a group that nobody is a member of.
 
+mod jobs;
+
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::str::FromStr;
 
+use bytes::Bytes;
 use chronik_client::{
     Client, ClientError, ClientResult, call_coordinator, described, duration_ms, no_such_partition,
     now_ms, parse_offset, parse_partition, parse_time_ms, parse_topic,
@@ -15,7 +18,8 @@ use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use super::progress::Progress;
-use super::{Committed, Group, Stored, committed, describe, shared};
+use super::standings::Place;
+use super::{Committed, Stored, committed, describe, shared};
 use crate::known_offsets::KnownOffsets;
 
 /// A place in each partition: where a group goes, a reader starts, or a log is to begin.
@@ -75,6 +79,19 @@ impl ResetTo {
         // Smaller numbers have other meanings.
         let found = offset_at(time_ms.max(0))?;
         Ok(if found.0 < 0 { end } else { found })
+    }
+
+    /// The time that it names, in ms since 1970.
+    const fn time_ms(self, now_ms: i64) -> Option<i64> {
+        match self {
+            Self::Time(time_ms) => Some(time_ms),
+            Self::Age(age_ms) => Some(now_ms.saturating_sub(age_ms)),
+            Self::Earliest
+            | Self::Latest
+            | Self::Offset(_)
+            | Self::BeforeEnd(_)
+            | Self::Shift(_) => None,
+        }
     }
 }
 
@@ -170,10 +187,13 @@ described! {
         pub to_read: i64,
         /// Those of them that it has read, finished or cancelled before. Null if it has committed nothing.
         pub again: Option<i64>,
-        /// Unread, unfinished and waiting records that it will not get. Both are upper limits if a share group moves to between them.
+        /// Unread, unfinished and waiting records that it will not get. Below feature version 4, both are upper limits for a share group.
         pub skipped: Option<i64>,
         /// reset or dry run.
         pub result: &'static str,
+        /// The state of a share group's records from there on. It is not in the JSON.
+        #[serde(skip)]
+        pub progress: Option<Bytes>,
     }
 }
 
@@ -249,7 +269,7 @@ fn reset_selected(
     execute: bool,
 ) -> ClientResult<Vec<Move>> {
     if as_share {
-        check_share(client, group)?;
+        shared::is_share_group(client, group)?;
     }
     let is_share = as_share || shared::ask(client, group)?.is_some();
     let (offsets, shares): (Vec<_>, Vec<_>) = match is_share {
@@ -264,25 +284,21 @@ fn reset_selected(
             "group {group} has committed no offsets. Name its topics with --topic"
         )));
     }
-    let moves = plan(client, (&offsets[..], &shares[..]), targets, execute)?;
+    let has_delay = is_share && shared::has_delay(client, group, &shares);
+    let share_group = is_share.then_some((group, has_delay));
+    let moves = plan(
+        client,
+        (&offsets[..], &shares[..]),
+        share_group,
+        targets,
+        execute,
+    )?;
     match (execute, is_share) {
         (true, true) => shared::alter(group, &moves, client)?,
         (true, false) => commit(group, &moves, client)?,
         (false, _) => {}
     }
     Ok(moves)
-}
-
-fn check_share(client: &mut Client, group: &str) -> ClientResult<()> {
-    match describe::ask(client, group).map(|it| it.r#type) {
-        Ok(Group::SHARE) => Ok(()),
-        Ok(kind) => {
-            let why = format!("--share is for share groups, and {group} is a {kind} group");
-            Err(ClientError::Usage(why))
-        }
-        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(()),
-        Err(error) => Err(error),
-    }
 }
 
 fn select(
@@ -304,9 +320,11 @@ fn select(
 }
 
 /// The new offsets are kept within what each partition has. A share group has an entry in `shares` for each of its `offsets`.
+/// `share_group` has its id, and whether it has a delay.
 fn plan(
     client: &mut Client,
     (offsets, shares): (&[Committed], &[(i64, Stored)]),
+    share_group: Option<(&str, bool)>,
     targets: Targets,
     execute: bool,
 ) -> ClientResult<Vec<Move>> {
@@ -339,7 +357,7 @@ fn plan(
             Some(lag.saturating_add_unsigned(stored.waiting))
         });
         let (again, skipped) = from.map(|it| counts(it, unfinished, &log, new)).unzip();
-        moves.push(Move {
+        let mut step = Move {
             topic: topic.to_string(),
             partition: partition.0,
             committed: from,
@@ -348,7 +366,24 @@ fn plan(
             again,
             skipped,
             result: if execute { "reset" } else { "dry run" },
-        });
+            progress: None,
+        };
+        if let Some((group, has_delay)) = share_group {
+            let (topic, index, verb) = (&topic, partition, "count");
+            let since_ms = to.time_ms(now_ms).filter(|_| has_delay);
+            jobs::refine(
+                client,
+                Place {
+                    group,
+                    topic,
+                    index,
+                    verb,
+                },
+                (&log, since_ms),
+                &mut step,
+            )?;
+        }
+        moves.push(step);
     }
     Ok(moves)
 }

@@ -24,6 +24,7 @@ use chronik_protocol::share::DescribedPartition;
 use serde::Serialize;
 
 use super::{Committed, Group, GroupMember, Move, Position};
+use crate::configs::{self, ConfigResource};
 
 /// Enough ranges to find the oldest record, and to show all of a partition with the default number of locks.
 const MAX_RANGES: u32 = 2_000;
@@ -255,6 +256,60 @@ pub fn has_started(client: &mut Client, group: &str, topic: &TopicName) -> Clien
         .any(|(it, _)| it.topic == *topic && it.offset >= 0))
 }
 
+/// Whether the group exists. One of another type is refused.
+pub(crate) fn is_share_group(client: &mut Client, group: &str) -> ClientResult<bool> {
+    match super::describe::ask(client, group).map(|it| it.r#type) {
+        Ok(Group::SHARE) => Ok(true),
+        Ok(kind) => Err(ClientError::Usage(format!(
+            "that is for share groups, and {group} is a {kind} group"
+        ))),
+        Err(error) if error.code() == Some(ErrorCode::GroupIdNotFound) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
+
+/// `partitions` are those that the group has. With them, no permission to read its settings is needed.
+pub(super) fn has_delay(client: &mut Client, group: &str, partitions: &[(i64, Stored)]) -> bool {
+    partitions.iter().any(|it| it.1.delay_ms.is_some())
+        || setting(client, group, "chronik.share.delay.ms")
+            .is_ok_and(|it| it.is_some_and(|it| it != "-1"))
+}
+
+/// For people: the share groups with order by key that have not finished all records of a topic, and those that may be such.
+pub(crate) fn ordered_backlogs(
+    client: &mut Client,
+    topic: &TopicName,
+) -> ClientResult<Vec<String>> {
+    let (all, mut found) = (super::list(client, &[])?.into_iter(), Vec::new());
+    for listed in all.filter(|it| it.r#type.as_deref() == Some(Group::SHARE)) {
+        let group = &listed.group;
+        let is_ordered = starts(client, group).and_then(|all| {
+            let mut own = all.iter().filter(|it| it.0.topic == *topic);
+            match own.any(|(_, (lag, stored))| *lag != 0 || stored.waiting > 0) {
+                true => Ok(
+                    setting(client, group, "chronik.share.order")?.is_some_and(|it| it == "key")
+                ),
+                false => Ok(false),
+            }
+        });
+        found.extend(match is_ordered {
+            Ok(true) => Some(format!("group {group}, which has order by key")),
+            Ok(false) => None,
+            Err(_) => Some(format!("group {group}, which may have order by key")),
+        });
+    }
+    Ok(found)
+}
+
+/// `None` if the brokers have no such key.
+fn setting(client: &mut Client, group: &str, key: &str) -> ClientResult<Option<String>> {
+    let all = configs::entries(client, &ConfigResource::Group(group.to_owned()), &[])?;
+    Ok(all
+        .into_iter()
+        .find(|it| it.key == key)
+        .and_then(|it| it.value))
+}
+
 /// Adds what the leaders know. A partition goes without if its leader does not answer, or is not of Chronik.
 pub(super) fn add_unfinished(client: &mut Client, group: &mut Group) {
     let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
@@ -374,7 +429,10 @@ pub(super) fn alter(group: &str, moves: &[Move], client: &mut Client) -> ClientR
         topic: &it.topic,
         partition: it.partition,
         offset: it.new,
-        ranges: None,
+        ranges: it.progress.is_some().then(|| calls::ShareRanges {
+            plain: None,
+            whole: it.progress.clone(),
+        }),
     });
     let call = calls::alter_share_offsets(group, &Vec::from_iter(starts));
     let errors = call_coordinator(client, group, &call, |errors| {

@@ -17,7 +17,7 @@ use serde::Serialize;
 
 use super::current::Current;
 use super::mistakes::Mistakes;
-use super::wanted::{Wanted, WantedTopic};
+use super::wanted::{Wanted, WantedSettings};
 use super::yaml::Location;
 
 /// By user.
@@ -31,6 +31,7 @@ pub(super) enum Change {
     AddPartitions(TopicName, i32),
     Configure(TopicName, ConfigEdits),
     DeleteTopic(TopicName),
+    ConfigureGroup(String, ConfigEdits),
     /// With the iterations of each mechanism.
     SetPassword(String, BTreeMap<Word, u32>),
     DeleteCredential(Credential),
@@ -45,9 +46,9 @@ described! {
     pub struct Difference {
         /// create, alter or delete.
         pub action: &'static str,
-        /// topic, user, acl or quota.
+        /// topic, group, user, acl or quota.
         pub kind: &'static str,
-        /// The topic, the user, the principal or the entity.
+        /// The topic, the group, the user, the principal or the entity.
         pub name: String,
         /// The values, for people.
         pub detail: String,
@@ -71,6 +72,7 @@ impl Change {
     pub(super) fn losses(&self, client: &mut Client) -> ClientResult<Vec<String>> {
         let losses = match self {
             Self::Configure(name, edits) => alteration(name, edits).losses(client)?,
+            Self::ConfigureGroup(name, edits) => of_group(name, edits).losses(client)?,
             Self::AddPartitions(name, total) => {
                 Losses::of_partitions(client, slice::from_ref(name), *total)?
             }
@@ -94,6 +96,8 @@ impl Change {
             new.warnings(client, name)
         } else if let (Self::Configure(name, edits), false) = (self, is_dry_run) {
             alteration(name, edits).warnings(client)
+        } else if let Self::ConfigureGroup(name, edits) = self {
+            of_group(name, edits).warnings(client)
         } else {
             Vec::new()
         }
@@ -140,8 +144,13 @@ impl Change {
     /// Removes the value that a refusal is about, and returns its line. Brokers name a wrong setting only in their message.
     fn take_blamed<'a>(&mut self, wanted: &'a Wanted, error: &ClientError) -> Option<&'a Location> {
         let message = error.to_string();
-        let named =
-            |topic: &'a WantedTopic| topic.config.iter().filter(|it| message.contains(it.0));
+        let named = |all: &'a WantedSettings| all.iter().filter(|it| message.contains(it.0));
+        let take = |all: &'a WantedSettings, edits: &mut ConfigEdits| {
+            let sent = named(all).filter(|(key, _)| edits.iter().any(|it| it.0 == **key));
+            let (key, (_, at)) = sent.max_by_key(|it| it.0.len())?;
+            edits.retain(|it| it.0 != *key);
+            Some(at)
+        };
         if let Self::CreateTopic(name, new) = self {
             let topic = &wanted.topics[&*name];
             if error.code() == Some(ErrorCode::InvalidPartitions) {
@@ -158,16 +167,15 @@ impl Change {
                     .and(topic.replicas.as_ref())
                     .map(|it| &it.1);
             }
-            let sent = named(topic).filter(|(key, _)| new.config.iter().any(|it| it.key == **key));
+            let sent =
+                named(&topic.config).filter(|(key, _)| new.config.iter().any(|it| it.key == **key));
             let (key, (_, at)) = sent.max_by_key(|it| it.0.len())?;
             new.config.retain(|it| it.key != *key);
             Some(at)
         } else if let Self::Configure(name, edits) = self {
-            let sent = named(&wanted.topics[&*name])
-                .filter(|(key, _)| edits.iter().any(|it| it.0 == **key));
-            let (key, (_, at)) = sent.max_by_key(|it| it.0.len())?;
-            edits.retain(|it| it.0 != *key);
-            Some(at)
+            take(&wanted.topics[&*name].config, edits)
+        } else if let Self::ConfigureGroup(name, edits) = self {
+            take(&wanted.groups.get(&*name)?.config, edits)
         } else {
             None
         }
@@ -178,6 +186,8 @@ impl Change {
             Some(&wanted.topics[name].at)
         } else if let Self::AddPartitions(name, _) = self {
             wanted.topics[name].partitions.as_ref().map(|it| &it.1)
+        } else if let Self::ConfigureGroup(name, _) = self {
+            wanted.groups.get(name).map(|it| &it.at)
         } else if let Self::Limit(entity, _) = self {
             wanted.quotas.get(&entity.canonical()).map(|it| &it.at)
         } else {
@@ -207,6 +217,9 @@ impl Change {
             }
             (Self::Configure(name, edits), _) => {
                 alteration(name, edits).send(client, validate_only)
+            }
+            (Self::ConfigureGroup(name, edits), _) => {
+                of_group(name, edits).send(client, validate_only)
             }
             (Self::Limit(entity, edits), _) => {
                 let edits = Vec::from_iter(edits.iter().map(|(key, value)| (key.as_str(), *value)));
@@ -245,24 +258,7 @@ impl Change {
         };
         match self {
             Self::CreateTopic(name, new) => {
-                let counts = [
-                    ("partitions", new.partitions),
-                    ("replicas", new.replicas.map(i32::from)),
-                ];
-                let counts = counts
-                    .into_iter()
-                    .filter_map(|(key, it)| Some(format!("{key}={}", it?)));
-                let values = counts.chain(
-                    new.config
-                        .iter()
-                        .map(|it| format!("{}={}", it.key, it.value)),
-                );
-                vec![line(
-                    "create",
-                    "topic",
-                    name,
-                    Vec::from_iter(values).join(" "),
-                )]
+                vec![line("create", "topic", name, new_topic_detail(new))]
             }
             Self::AddPartitions(name, total) => vec![line(
                 "alter",
@@ -271,9 +267,17 @@ impl Change {
                 format!("partitions: {} -> {total}", current.topics[name].partitions),
             )],
             Self::Configure(name, edits) => Vec::from_iter(edits.iter().map(|(key, new)| {
-                let [old, new] = [current.topics[name].value(key), new.as_deref()]
-                    .map(|it| it.unwrap_or("default"));
-                line("alter", "topic", name, format!("{key}: {old} -> {new}"))
+                let old = current.topics[name].value(key);
+                line("alter", "topic", name, edited(key, old, new.as_deref()))
+            })),
+            Self::ConfigureGroup(name, edits) => Vec::from_iter(edits.iter().map(|(key, new)| {
+                let old = current.groups.get(name).and_then(|it| it.get(key));
+                line(
+                    "alter",
+                    "group",
+                    name,
+                    edited(key, old.map(String::as_str), new.as_deref()),
+                )
             })),
             Self::DeleteTopic(name) => {
                 vec![line("delete", "topic", name, "with all its records".into())]
@@ -314,6 +318,34 @@ pub(super) fn alteration(name: &TopicName, edits: &ConfigEdits) -> Alteration {
         values: edits.clone(),
         reverts: None,
     }
+}
+
+fn of_group(name: &str, edits: &ConfigEdits) -> Alteration {
+    Alteration {
+        resource: ConfigResource::Group(name.to_owned()),
+        values: edits.clone(),
+        reverts: None,
+    }
+}
+
+fn edited(key: &str, old: Option<&str>, new: Option<&str>) -> String {
+    let [old, new] = [old, new].map(|it| it.unwrap_or("default"));
+    format!("{key}: {old} -> {new}")
+}
+
+fn new_topic_detail(new: &NewTopic) -> String {
+    let counts = [
+        ("partitions", new.partitions),
+        ("replicas", new.replicas.map(i32::from)),
+    ];
+    let counts = counts
+        .into_iter()
+        .filter_map(|(key, it)| Some(format!("{key}={}", it?)));
+    let values = new
+        .config
+        .iter()
+        .map(|it| format!("{}={}", it.key, it.value));
+    Vec::from_iter(counts.chain(values)).join(" ")
 }
 
 fn acl_line(action: &'static str, acl: &Acl) -> Difference {

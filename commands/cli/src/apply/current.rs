@@ -12,7 +12,7 @@ use chronik_model::{ErrorCode, TopicName};
 
 use super::Kind;
 
-/// Topics whose settings one request asks for.
+/// Topics or groups whose settings one request asks for.
 const AT_ONCE: usize = 200;
 
 /// Kinds that were not asked for are empty.
@@ -24,6 +24,8 @@ pub(super) struct Current {
     pub(super) users: BTreeMap<String, BTreeMap<Word, u32>>,
     pub(super) acls: BTreeSet<Acl>,
     pub(super) quotas: BTreeMap<Entity, BTreeMap<String, f64>>,
+    /// The settings of those that have any of their own.
+    pub(super) groups: BTreeMap<String, BTreeMap<String, String>>,
     pub(super) lacks_authorizer: bool,
     /// The user of SCRAM who runs the command.
     pub(super) own_user: Option<String>,
@@ -80,6 +82,32 @@ impl Current {
             }
         }
         Ok(current)
+    }
+
+    /// Adds the settings of these groups.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub(super) fn read_groups(
+        &mut self,
+        client: &mut Client,
+        mut names: Vec<String>,
+    ) -> ClientResult<()> {
+        names.sort_unstable();
+        names.dedup();
+        for some in names.chunks(AT_ONCE) {
+            let resources = Vec::from_iter(some.iter().cloned().map(ConfigResource::Group));
+            let mut answers = client.ask_any(&calls::describe_configs(&resources, &[]))?;
+            for name in some {
+                let answer = answers.remove(name).unwrap_or(Err(BrokerError::LEFT_OUT));
+                let own = answer
+                    .or_refused(format_args!("read the settings of group {name}"))?
+                    .own;
+                self.groups
+                    .extend((!own.is_empty()).then(|| (name.clone(), own)));
+            }
+        }
+        Ok(())
     }
 
     /// Whether the brokers create and configure such a topic themselves.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_admin::acls::Acl;
+use chronik_admin::configs;
 use chronik_client::{Client, ClientError, ClientResult};
 use chronik_model::IntoBTree;
 use clap::Args;
@@ -37,7 +38,15 @@ pub(crate) fn export(args: &ExportArgs, client: &mut Client) -> ClientResult<Out
         .into_iter()
         .filter(|it| args.only.is_empty() || args.only.contains(it))
         .into_btree();
-    let current = Current::read(client, &kinds, |_| true)?;
+    let mut current = Current::read(client, &kinds, |_| true)?;
+    let mut notes = Vec::from_iter(omissions::inherited(&current));
+    if kinds.contains(&Kind::Groups) {
+        let names = configs::groups_with_settings(client);
+        if let Err(error) = names.and_then(|it| current.read_groups(client, it)) {
+            notes.extend(omissions::of_groups(error, !args.only.is_empty())?);
+            kinds.remove(&Kind::Groups);
+        }
+    }
     let is_partial = kinds.contains(&Kind::Topics) && omissions::may_lack_topics(client)?;
     if is_partial && !args.allow_denied {
         return Err(ClientError::cannot("export all topics", SOME_TOPICS));
@@ -47,7 +56,6 @@ pub(crate) fn export(args: &ExportArgs, client: &mut Client) -> ClientResult<Out
         kinds.remove(&Kind::Topics);
     }
     let (json, mut lines) = file(&current, &kinds);
-    let mut notes = Vec::from_iter(omissions::inherited(&current));
     if is_partial {
         // Whoever applies the file may never see this run's messages.
         lines.insert(
@@ -56,7 +64,7 @@ pub(crate) fn export(args: &ExportArgs, client: &mut Client) -> ClientResult<Out
         );
     }
     if args.only.is_empty() {
-        notes.extend(omissions::other_settings(client));
+        notes.extend(omissions::subscriptions(client));
     }
     prefixed("note: ", &notes).iter().for_each(|it| tell(it));
     Ok(Output::new(json, lines))
@@ -110,6 +118,10 @@ fn items(current: &Current, kind: Kind) -> Vec<Item> {
                 .users
                 .iter()
                 .map(|(name, it)| item(&[("name", json!(name)), ("mechanisms", json!(it))])),
+        ),
+        Kind::Groups => Vec::from_iter(
+            (current.groups.iter())
+                .map(|(name, it)| item(&[("name", json!(name)), ("config", json!(it))])),
         ),
         Kind::Acls => {
             let mut grouped = BTreeMap::<_, Vec<_>>::new();

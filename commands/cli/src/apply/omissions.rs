@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_admin::acls::{self, Selection};
 use chronik_admin::{configs, topics};
-use chronik_client::{Client, ClientResult};
+use chronik_client::{Client, ClientError, ClientResult};
 use chronik_model::config::topic_key;
 use chronik_model::{ErrorCode, IntoBTree, TopicName};
 
@@ -69,25 +69,32 @@ pub(super) fn inherited(current: &Current) -> Option<String> {
     })
 }
 
-/// Names the groups and subscriptions with settings of their own, for which a file has no section.
-pub(super) fn other_settings(client: &mut Client) -> Vec<String> {
-    let all = match configs::resources(client) {
-        Ok(all) => all,
-        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-            return vec![
-                "the export lacks the settings of groups, and you may not list them".into(),
-            ];
-        }
-        // Older brokers list none.
-        Err(_) => return Vec::new(),
-    };
-    let notes = all.chunk_by(|a, b| a.0 == b.0).map(|same| {
-        let mut names = Vec::from_iter(same.iter().take(MOST_NAMED).map(|it| it.1.as_str()));
-        names.extend((same.len() > MOST_NAMED).then_some("and more"));
-        let (kind, names) = (same[0].0, names.join(", "));
-        format!(
-            "the export lacks the {kind} settings of {names}. See them with: config get --{kind} NAME --changed"
-        )
-    });
-    notes.collect()
+/// The note for an export that can not have the settings of groups.
+///
+/// # Errors
+/// `error`, if they were asked for by name, or if it is neither about permissions nor about an older broker.
+pub(super) fn of_groups(error: ClientError, is_asked: bool) -> ClientResult<Option<String>> {
+    let is_denied = matches!(
+        error.code(),
+        Some(ErrorCode::ClusterAuthorizationFailed | ErrorCode::GroupAuthorizationFailed)
+    );
+    let is_old = matches!(error, ClientError::Unsupported { .. })
+        || error.code() == Some(ErrorCode::UnsupportedVersion);
+    if is_asked || !(is_denied || is_old) {
+        return Err(error);
+    }
+    let note = "the export lacks the settings of groups, and you may not list them or read all";
+    Ok(is_denied.then(|| note.to_owned()))
+}
+
+/// Names the subscriptions to client metrics, for which a file has no section. Older brokers list none.
+pub(super) fn subscriptions(client: &mut Client) -> Option<String> {
+    let all = configs::resources(client).ok()?;
+    let all = Vec::from_iter(all.iter().filter(|it| it.0 != "group"));
+    let mut names = Vec::from_iter(all.iter().take(MOST_NAMED).map(|it| it.1.as_str()));
+    names.extend((all.len() > MOST_NAMED).then_some("and more"));
+    let (kind, names) = (all.first()?.0, names.join(", "));
+    Some(format!(
+        "the export lacks the {kind} settings of {names}. See them with: config get --{kind} NAME --changed"
+    ))
 }

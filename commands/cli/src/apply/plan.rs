@@ -6,6 +6,7 @@ use chronik_admin::acls::Acl;
 use chronik_admin::quotas::Entity;
 use chronik_admin::topics::NewTopic;
 use chronik_admin::users::{Credential, DEFAULT_ITERATIONS, MECHANISMS};
+use chronik_client::calls::ConfigEdits;
 use chronik_client::{ClientError, ClientResult, KeyValue, plain};
 use chronik_model::{ErrorCode, IntoBTree, TopicName};
 
@@ -13,7 +14,7 @@ use super::change::Change;
 use super::current::{Current, CurrentTopic};
 use super::mistakes::Mistakes;
 use super::settings::is_same;
-use super::wanted::{PasswordSource, Wanted, WantedTopic};
+use super::wanted::{PasswordSource, Wanted, WantedSettings, WantedTopic};
 use super::{ApplyArgs, Kind};
 use crate::report::count;
 
@@ -69,6 +70,7 @@ pub(super) fn plan(
         plan,
     };
     planner.topics();
+    planner.groups();
     planner.users();
     // Quotas may throttle this command, and ACLs may lock it out, so they come last.
     planner.quotas();
@@ -99,7 +101,10 @@ impl Planner<'_> {
                     .push(format!("{}: skipped the internal topic {name}", topic.at));
             } else if let Some(old) = self.current.topics.get(name) {
                 self.counts(name, topic, old);
-                self.settings(name, topic, old);
+                let (keys, change) = (old.settings().map(|it| it.0), |edits| {
+                    Change::Configure(name.clone(), edits)
+                });
+                self.settings(&topic.config, &old.config.own, keys, change);
             } else if let Some(other) = metric_names.insert(name.as_str().replace('.', "_"), name) {
                 self.mistakes.add(&topic.at.error(format_args!(
                     "topic {name} collides with {other}, because '.' and '_' count as the same"
@@ -150,27 +155,50 @@ impl Planner<'_> {
         }
     }
 
-    /// All edits of a topic are one change, because brokers check settings against each other.
-    fn settings(&mut self, name: &TopicName, topic: &WantedTopic, old: &CurrentTopic) {
-        let differing = topic.config.iter().filter(|(key, new)| {
-            old.config
-                .own
-                .get(*key)
-                .is_none_or(|it| !is_same(it, &new.0))
+    /// All edits of a topic or a group are one change, because brokers check settings against each other. `removable` are
+    /// the keys of `own` that `--prune` may remove.
+    fn settings<'k>(
+        &mut self,
+        wanted: &WantedSettings,
+        own: &BTreeMap<String, String>,
+        removable: impl Iterator<Item = &'k String>,
+        change: impl Fn(ConfigEdits) -> Change,
+    ) {
+        let differing = wanted.iter().filter(|(key, new)| match own.get(*key) {
+            // Capitals count in the name of a topic.
+            Some(old) if key.ends_with(".topic.name") => *old != new.0,
+            old => old.is_none_or(|it| !is_same(it, &new.0)),
         });
         let mut edits =
             Vec::from_iter(differing.map(|(key, new)| (key.clone(), Some(new.0.clone()))));
-        let others = old.settings().filter(|it| !topic.config.contains_key(it.0));
-        let others = Vec::from_iter(others.map(|it| (it.0.clone(), None)));
+        let others = removable.filter(|it| !wanted.contains_key(*it));
+        let others = Vec::from_iter(others.map(|it| (it.clone(), None)));
         if self.args.prune {
             edits.extend(others);
         } else if !others.is_empty() {
-            self.plan.kept.push(Change::Configure(name.clone(), others));
+            self.plan.kept.push(change(others));
         }
         if !edits.is_empty() {
-            self.plan
-                .changes
-                .push(Change::Configure(name.clone(), edits));
+            self.plan.changes.push(change(edits));
+        }
+    }
+
+    fn groups(&mut self) {
+        let none = BTreeMap::new();
+        for (name, group) in &self.wanted.groups {
+            let own = self.current.groups.get(name).unwrap_or(&none);
+            let change = |edits| Change::ConfigureGroup(name.clone(), edits);
+            self.settings(&group.config, own, own.keys(), change);
+        }
+        for (name, own) in &self.current.groups {
+            if !self.wanted.groups.contains_key(name) {
+                let edits = Vec::from_iter(own.keys().map(|it| (it.clone(), None)));
+                self.remove(
+                    Kind::Groups,
+                    false,
+                    Change::ConfigureGroup(name.clone(), edits),
+                );
+            }
         }
     }
 

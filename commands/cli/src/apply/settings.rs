@@ -1,16 +1,16 @@
-//! Reads and compares the values of a topic's settings.
+//! Reads and compares the values of the settings of topics and groups.
 
 use std::collections::BTreeSet;
 
 use chronik_client::setting_value;
 use chronik_model::IntoBTree;
-use chronik_model::config::{ConfigType, topic_key};
+use chronik_model::config::{ConfigType, group_key, topic_key};
 
 use super::yaml::whole_number;
 
 /// A value of a file as brokers take it. The key decides, and not the quotes, because Helm's `quote` puts them around anything.
 pub(super) fn for_brokers(key: &str, text: String) -> String {
-    let kind = topic_key(key).map(|it| it.kind);
+    let kind = topic_key(key).or_else(|| group_key(key)).map(|it| it.kind);
     // Other brokers may have keys that are not known here.
     if matches!(
         kind,

@@ -51,6 +51,11 @@ fn an_export_with_any_names_needs_no_change() {
         let current = Current {
             users: [(name(), [("SCRAM-SHA-256", 4096)].into())].into(),
             acls: [acl].into(),
+            groups: [(
+                name(),
+                [("chronik.share.order".to_owned(), "key".to_owned())].into(),
+            )]
+            .into(),
             quotas: [(entity, [("request_percentage".to_owned(), 0.1)].into())].into(),
             ..Current::default()
         };

@@ -25,6 +25,7 @@ pub(super) struct Wanted {
     pub(super) users: BTreeMap<String, WantedUser>,
     pub(super) acls: BTreeMap<Acl, Location>,
     pub(super) quotas: BTreeMap<Entity, WantedQuota>,
+    pub(super) groups: BTreeMap<String, WantedGroup>,
     /// Topics and users whose resources Strimzi is told to leave alone.
     pub(super) unmanaged: BTreeSet<(Kind, String)>,
     pub(super) notes: Vec<String>,
@@ -36,7 +37,17 @@ pub(super) struct WantedTopic {
     pub(super) at: Location,
     pub(super) partitions: Option<(i32, Location)>,
     pub(super) replicas: Option<(i16, Location)>,
-    pub(super) config: BTreeMap<String, (String, Location)>,
+    pub(super) config: WantedSettings,
+}
+
+/// The value and the line of each key.
+pub(super) type WantedSettings = BTreeMap<String, (String, Location)>;
+
+/// The group need not exist.
+#[derive(Debug)]
+pub(super) struct WantedGroup {
+    pub(super) at: Location,
+    pub(super) config: WantedSettings,
 }
 
 #[derive(Debug)]
@@ -85,8 +96,7 @@ impl Wanted {
         }
         strimzi::read(&resources, strimzi_cluster, &mut wanted, mistakes);
         if wanted.kinds.is_empty() {
-            let why =
-                "the files list no topics, users, acls or quotas. See an example with: export";
+            let why = "the files list no topics, users, acls, quotas or groups. See an example with: export";
             return Err(ClientError::Usage(why.to_owned()));
         }
         Ok(wanted)
@@ -97,22 +107,12 @@ impl Wanted {
         [name, partitions, replicas, config]: [Node; 4],
         mistakes: &mut Mistakes,
     ) -> ClientResult<()> {
-        let mut topic = WantedTopic {
+        let topic = WantedTopic {
             at: name.at.clone(),
             partitions: counted(&partitions, mistakes),
             replicas: counted(&replicas, mistakes),
-            config: BTreeMap::new(),
+            config: settings(&config, mistakes),
         };
-        for entry in mistakes.note(config.entries()).unwrap_or_default() {
-            let texts = match entry.is_given() {
-                true => entry.items().iter().map(Node::text).collect(),
-                false => entry.text().map(|it| vec![it]),
-            };
-            if let Some(texts) = mistakes.note(texts) {
-                let value = for_brokers(&entry.key, texts.join(","));
-                (topic.config).insert(entry.key.to_string(), (value, entry.at.clone()));
-            }
-        }
         let earlier = self.topics.insert(name.required(TopicName::new)?, topic);
         once("topic", &name.at, earlier.map(|it| it.at))
     }
@@ -188,11 +188,20 @@ impl Wanted {
                     Kind::Users => self.read_user(item, mistakes),
                     Kind::Acls => self.read_acls(item, mistakes),
                     Kind::Quotas => self.read_quota(item, mistakes),
+                    Kind::Groups => self.read_group(item, mistakes),
                 };
                 mistakes.note(read);
             }
         }
         Ok(())
+    }
+
+    fn read_group(&mut self, item: &Node, mistakes: &mut Mistakes) -> ClientResult<()> {
+        let [name, config] = item.fields(["name", "config"], mistakes)?;
+        let (at, config) = (name.at.clone(), settings(&config, mistakes));
+        let earlier =
+            (self.groups).insert(name.required(parse_non_empty)?, WantedGroup { at, config });
+        once("group", &name.at, earlier.map(|it| it.at))
     }
 
     fn read_user(&mut self, item: &Node, mistakes: &mut Mistakes) -> ClientResult<()> {
@@ -304,6 +313,21 @@ impl Wanted {
 pub(super) fn host(acl: &Node) -> ClientResult<String> {
     let given = acl.entries()?.iter().find(|it| &*it.key == "host");
     Ok(given.map_or(Ok("*"), Node::text)?.to_owned())
+}
+
+fn settings(config: &Node, mistakes: &mut Mistakes) -> WantedSettings {
+    let mut all = WantedSettings::new();
+    for entry in mistakes.note(config.entries()).unwrap_or_default() {
+        let texts = match entry.is_given() {
+            true => entry.items().iter().map(Node::text).collect(),
+            false => entry.text().map(|it| vec![it]),
+        };
+        if let Some(texts) = mistakes.note(texts) {
+            let value = for_brokers(&entry.key, texts.join(","));
+            all.insert(entry.key.to_string(), (value, entry.at.clone()));
+        }
+    }
+    all
 }
 
 fn one_of<'a>(acl: &'a Node, keys: &[Word]) -> ClientResult<(Word, &'a Node)> {

@@ -1,12 +1,12 @@
 //! The waiting records and dead letters of a share group, and changes to them.
 
 use chronik_admin::groups::{
-    self, Cancel, Cancelled, DeadLetters, Redrive, Redriven, WaitingRecord,
+    self, ChangedJobs, DeadLetters, JobAction, JobChange, Jobs, Redrive, Redriven, WaitingRecord,
 };
+use chronik_client::parse_partition;
 use chronik_client::shape::Described;
 use chronik_client::shape::Shape::{Integer, List, Text};
 use chronik_http::{Need, Problem};
-use chronik_model::PartitionIndex;
 use serde_json::{Value, json};
 
 use crate::call::{COMMAND, Call, Command, merged, parsed};
@@ -16,16 +16,30 @@ pub(crate) const CANCEL: Route = Route {
     id: "cancel_records",
     method: "POST",
     path: "/v1/groups/{group}/cancel",
-    about: "Keeps a share group from getting some records. It refuses if a member holds one of them.",
+    about: "Keeps a share group from getting some records. With offsets, it refuses if a member holds one of them.",
     need: Need::Change,
     query: &[DRY_RUN],
     body: fields! {
         has "topic": Text, "The topic of the records.";
-        has "partition": Integer, "Their partition.";
-        has "offsets": Text, "One offset, or the first and the last as in 3-5.";
+        may "key": Text, "Their key, in place of offsets.";
+        may "partition": Integer, "Their partition. Offsets need it.";
+        may "offsets": Text, "One offset, or the first and the last as in 3-5.";
     },
-    answer: &[COMMAND, Cancelled::FIELDS],
+    answer: &[
+        COMMAND,
+        fields! {
+            has "items": List(&ChangedJobs::SHAPE), "What has become of the records.";
+        },
+    ],
     handler: Some(cancel),
+};
+
+pub(crate) const RUN_NOW: Route = Route {
+    id: "run_records_now",
+    path: "/v1/groups/{group}/run-now",
+    about: "Makes records of a share group due that wait for their time or in a back-off.",
+    handler: Some(run_now),
+    ..CANCEL
 };
 
 pub(crate) const REDRIVE: Route = Route {
@@ -91,25 +105,39 @@ fn dead_letters(call: &mut Call<'_>) -> Result<Value, Problem> {
 }
 
 fn cancel(call: &mut Call<'_>) -> Result<Value, Problem> {
+    change_jobs(call, JobAction::Cancel, "group cancel")
+}
+
+fn run_now(call: &mut Call<'_>) -> Result<Value, Problem> {
+    change_jobs(call, JobAction::RunNow, "group run-now")
+}
+
+fn change_jobs(call: &mut Call<'_>, action: JobAction, words: &str) -> Result<Value, Problem> {
     let topic = call.topic()?.name;
     let input = &call.input;
-    let partition = input.word("partition").unwrap_or_default();
-    let offsets = input.text("offsets");
-    let cancel = Cancel {
+    let partition = input
+        .word("partition")
+        .map(|it| parsed(&it, "partition", parse_partition));
+    let offsets = input
+        .word("offsets")
+        .map(|it| parsed(&it, "offsets", Jobs::parse_offsets));
+    let key = input.word("key").map(String::into_bytes);
+    let change = JobChange {
         group: input.text("group").to_owned(),
         topic,
-        partition: PartitionIndex(parsed(&partition, "partition", str::parse)?),
-        offsets: parsed(offsets, "offsets", Cancel::parse_offsets)?,
+        jobs: Jobs::of(key, partition.transpose()?, offsets.transpose()?)?,
+        action,
         execute: !input.flag("dry_run"),
     };
-    let command = Command::new("group cancel")
+    let command = Command::new(words)
         .option("topic", input.word("topic"))
-        .option("partition", Some(partition))
+        .option("key", input.word("key"))
+        .option("partition", input.word("partition"))
         .option("offsets", input.word("offsets"))
-        .flag("execute", cancel.execute)
-        .on(&[&cancel.group]);
-    let cancelled = cancel.run(&mut call.client)?;
-    Ok(merged([json!(cancelled), command.fields()]))
+        .flag("execute", change.execute)
+        .on(&[&change.group]);
+    let items = change.run(&mut call.client)?;
+    Ok(merged([json!({ "items": items }), command.fields()]))
 }
 
 fn redrive(call: &mut Call<'_>) -> Result<Value, Problem> {

@@ -1,0 +1,258 @@
+//! Cancels records of a share group, or has waiting ones run now. Commands, the console and REST all do it here.
+
+use std::ops::RangeInclusive;
+
+use chronik_client::{Client, ClientError, ClientResult, described, list_offset};
+use chronik_client_core::calls::LATEST;
+use chronik_model::share_change::{RecordAction, Standing};
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_protocol::own::shares::MAX_SPANS;
+use serde::Serialize;
+
+use super::TopicSelection;
+use super::standings::{Place, span_at};
+
+/// What is done to some records of a share group.
+#[derive(Debug, Clone)]
+pub struct JobChange {
+    /// The share group.
+    pub group: String,
+    /// The topic.
+    pub topic: TopicName,
+    /// Which of its records.
+    pub jobs: Jobs,
+    /// What is done to them.
+    pub action: JobAction,
+    /// Otherwise it only says what would be.
+    pub execute: bool,
+}
+
+/// What is done to records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum JobAction {
+    /// The group never gets them.
+    Cancel,
+    /// Those that wait for their time or in a back-off are due now.
+    RunNow,
+}
+
+/// Some records of a topic.
+#[derive(Debug, Clone)]
+pub enum Jobs {
+    /// If a member holds one of them, none is cancelled.
+    At(PartitionIndex, RangeInclusive<i64>),
+    /// Those with this key that are not finished, in one partition or in all. One that a member holds is not cancelled.
+    WithKey(Vec<u8>, Option<PartitionIndex>),
+}
+
+described! {
+    /// Neighbouring records with one result.
+    #[derive(Debug, Serialize)]
+    pub struct ChangedJobs {
+        /// The topic.
+        pub topic: String,
+        /// The partition.
+        pub partition: i32,
+        /// The first offset.
+        pub first: i64,
+        /// The last offset.
+        pub last: i64,
+        /// What was done, as `cancelled` or `due now`, or why not, as `running` or `finished before`.
+        pub result: &'static str,
+    }
+}
+
+/// Offsets from a first one to an end, with their result.
+type Outcome = (Offset, Offset, &'static str);
+
+impl Jobs {
+    /// From the arguments of a caller.
+    ///
+    /// # Errors
+    /// [`ClientError::Usage`] unless they are a key, or a partition with offsets.
+    pub fn of(
+        key: Option<Vec<u8>>,
+        partition: Option<PartitionIndex>,
+        offsets: Option<RangeInclusive<i64>>,
+    ) -> ClientResult<Self> {
+        match (key, partition, offsets) {
+            (Some(key), partition, None) => Ok(Self::WithKey(key, partition)),
+            (None, Some(partition), Some(offsets)) => Ok(Self::At(partition, offsets)),
+            _ => Err(ClientError::Usage(
+                "give either a key, or a partition and offsets".to_owned(),
+            )),
+        }
+    }
+
+    /// Reads an offset, or a first and a last one as in `3-5`.
+    ///
+    /// # Errors
+    /// What is expected instead.
+    pub fn parse_offsets(text: &str) -> Result<RangeInclusive<i64>, String> {
+        let (first, last) = text.split_once('-').unwrap_or((text, text));
+        match (first.trim().parse(), last.trim().parse()) {
+            (Ok(first), Ok(last)) if 0 <= first && first <= last && last < i64::MAX => {
+                Ok(first..=last)
+            }
+            _ => Err("give one offset, or the first and the last as in 3-5".to_owned()),
+        }
+    }
+}
+
+impl ChangedJobs {
+    /// The result for records that a member holds.
+    pub const RUNNING: &'static str = "running";
+}
+
+impl JobChange {
+    /// Returns when the change is durable. Repeating it does no harm.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`], and [`ClientError::Refused`] with the reason and what to do.
+    pub fn run(&self, client: &mut Client) -> ClientResult<Vec<ChangedJobs>> {
+        let partitions = match &self.jobs {
+            Jobs::At(index, _) => vec![*index],
+            Jobs::WithKey(_, index) => Vec::from_iter(*index),
+        };
+        let topic = self.topic.clone();
+        let verb = match self.action {
+            JobAction::Cancel => "cancel",
+            JobAction::RunNow => "run",
+        };
+        let mut rows = Vec::<ChangedJobs>::new();
+        for (_, index) in TopicSelection::resolve(client, &[TopicSelection { topic, partitions }])?
+        {
+            let (group, topic) = (self.group.as_str(), &self.topic);
+            let place = Place {
+                group,
+                topic,
+                index,
+                verb,
+            };
+            let mut outcomes = match &self.jobs {
+                Jobs::At(_, all) => self.at(
+                    client,
+                    place,
+                    (Offset(*all.start()), Offset(*all.end()).next()),
+                )?,
+                Jobs::WithKey(key, _) => self.with_key(client, place, key)?,
+            };
+            outcomes.sort_unstable();
+            outcomes.dedup_by(|next, last| {
+                let joins = (last.1, last.2) == (next.0, next.2);
+                last.1 = if joins { next.1 } else { last.1 };
+                joins
+            });
+            rows.extend(
+                outcomes
+                    .into_iter()
+                    .map(|(start, end, result)| ChangedJobs {
+                        topic: topic.to_string(),
+                        partition: index.0,
+                        first: start.0,
+                        last: (end - 1).0,
+                        result,
+                    }),
+            );
+        }
+        Ok(rows)
+    }
+
+    fn at(
+        &self,
+        client: &mut Client,
+        place: Place<'_>,
+        (start, end): (Offset, Offset),
+    ) -> ClientResult<Vec<Outcome>> {
+        if !self.execute && list_offset(client, place.topic, place.index, LATEST)? < end {
+            return Err(place.refusal(ErrorCode::OffsetOutOfRange));
+        }
+        let is_cancel = self.action == JobAction::Cancel;
+        let changed = place.change(client, self.asked(RecordAction::CancelAll), &[(start, end)]);
+        let (mut before, is_repeat) = match changed {
+            Err(error) if is_cancel && error.code() == Some(ErrorCode::UnsupportedVersion) => {
+                if !self.execute {
+                    return Ok(vec![(
+                        start,
+                        end,
+                        "would be cancelled, unless held or finished",
+                    )]);
+                }
+                place.cancel_unseen(client, (start, end))?;
+                return Ok(vec![(start, end, self.result(Standing::Finished, true))]);
+            }
+            changed => changed?,
+        };
+        if is_cancel && before.spans.iter().any(|it| it.standing == Standing::Held) {
+            return Err(place.refusal(ErrorCode::InvalidRecordState));
+        }
+        let stored = before.spans.first().map_or(end, |it| it.start);
+        let mut outcomes = Vec::from_iter((start < stored).then_some((start, stored, "deleted")));
+        let result = |standing| self.result(standing, is_repeat);
+        before.spans.retain(|it| {
+            let is_alike =
+                it.cursor_ms.is_none() || result(it.standing) == result(Standing::Waiting);
+            outcomes.extend(is_alike.then(|| (it.start, it.end, result(it.standing))));
+            !is_alike
+        });
+        let read = place.read(client, &before, &mut |record, standing| {
+            outcomes.push((record.offset, record.offset.next(), result(standing)));
+        });
+        read.map_err(|error| match self.execute {
+            true => error.advising(". The change is made, and only its report is missing"),
+            false => error,
+        })?;
+        Ok(outcomes)
+    }
+
+    fn with_key(
+        &self,
+        client: &mut Client,
+        place: Place<'_>,
+        key: &[u8],
+    ) -> ClientResult<Vec<Outcome>> {
+        let (mut all, mut found) = (place.look(client)?, Vec::new());
+        all.spans.retain(|it| !it.is_finished());
+        place.read(client, &all, &mut |record, standing| {
+            if record.key == Some(key) && standing != Standing::Finished {
+                found.push((record.offset, record.timestamp));
+            }
+        })?;
+        let mut outcomes = Vec::new();
+        for some in found.chunks(MAX_SPANS) {
+            let spans = Vec::from_iter(some.iter().map(|it| (it.0, it.0.next())));
+            let (before, is_repeat) =
+                place.change(client, self.asked(RecordAction::CancelFree), &spans)?;
+            outcomes.extend(some.iter().map(|&(offset, timestamp_ms)| {
+                let standing = span_at(&before.spans, offset).map(|it| it.of(timestamp_ms));
+                let result = standing.map_or("deleted", |it| self.result(it, is_repeat));
+                (offset, offset.next(), result)
+            }));
+        }
+        Ok(outcomes)
+    }
+
+    /// What the leader is asked, if that is how it cancels.
+    const fn asked(&self, cancel: RecordAction) -> RecordAction {
+        match (self.execute, self.action) {
+            (false, _) => RecordAction::Look,
+            (true, JobAction::Cancel) => cancel,
+            (true, JobAction::RunNow) => RecordAction::RunNow,
+        }
+    }
+
+    /// Of a record that stood so. A repeated request finds finished what its first attempt has cancelled.
+    const fn result(&self, before: Standing, is_repeat: bool) -> &'static str {
+        match (self.action, before) {
+            (_, Standing::Held) => ChangedJobs::RUNNING,
+            (JobAction::Cancel, Standing::Finished) if is_repeat => "cancelled, or finished before",
+            (_, Standing::Finished) => "finished before",
+            (JobAction::Cancel, _) if self.execute => "cancelled",
+            (JobAction::Cancel, _) => "would be cancelled",
+            (JobAction::RunNow, Standing::Waiting) if self.execute => "due now",
+            (JobAction::RunNow, Standing::Waiting) => "would be due now",
+            (JobAction::RunNow, Standing::Due) => "due before",
+            (JobAction::RunNow, Standing::GivenUp) => "given up before",
+        }
+    }
+}
