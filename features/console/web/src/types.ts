@@ -341,6 +341,10 @@ export interface Redriven extends Done {
   items: { topic: string; partition: number; originals: number; copies: number; missing: number; later: number }[];
 }
 
+export interface ChangedJobs extends Done {
+  items: { topic: string; partition: number; first: number; last: number; result: string }[];
+}
+
 export interface Place {
   topic: string;
   partition: number;

@@ -6,7 +6,7 @@ import { count, duration, NONE, number, ZONE } from "../format";
 import { Action, Card, type Column, Loaded, Missing, Note, Pager, Table, Title } from "../parts";
 import type { Done, GroupDetail, Moves } from "../types";
 import { Behind, GroupState } from "./groups";
-import { CancelDialog, DeadLetterErrors, Jobs, Queue, RedriveDialog } from "./queue";
+import { DeadLetterErrors, type JobAction, Jobs, JobsDialog, Queue, RedriveDialog } from "./queue";
 
 const TARGETS = {
   earliest: "The oldest record",
@@ -23,7 +23,7 @@ const TASKS: Column<GroupDetail["members"][number]>[] = [
 
 export function GroupPage({ name }: { name: string }) {
   const [start, setStart] = useState(0);
-  const [open, setOpen] = useState<"reset" | "cancel" | "redrive" | "delete">();
+  const [open, setOpen] = useState<"reset" | JobAction | "redrive" | "delete">();
   const [changes, setChanges] = useState(0);
   const group = usePoll<GroupDetail>(url`groups/${name}?start=${start}`);
 
@@ -49,6 +49,7 @@ export function GroupPage({ name }: { name: string }) {
             </Action>
             {group.data.type === "share" && (
               <>
+                <Action onClick={() => setOpen("run-now")}>Run records now</Action>
                 <Action onClick={() => setOpen("cancel")}>Cancel records</Action>
                 <Action onClick={() => setOpen("redrive")}>Redrive dead letters</Action>
               </>
@@ -60,7 +61,7 @@ export function GroupPage({ name }: { name: string }) {
       <Loaded polled={group}>{(data) => <Detail group={data} start={start} go={setStart} />}</Loaded>
       {group.data?.type === "share" && <Jobs group={group.data} occasion={changes} onChange={close} />}
       {open === "reset" && <ResetDialog name={name} group={group.data} onClose={close} />}
-      {open === "cancel" && <CancelDialog name={name} topics={group.data?.topics ?? []} onClose={close} />}
+      {(open === "cancel" || open === "run-now") && <JobsDialog action={open} name={name} topics={group.data?.topics ?? []} onClose={close} />}
       {open === "redrive" && <RedriveDialog name={name} topics={group.data?.topics ?? []} onClose={close} />}
       {open === "delete" && <DeleteDialog kind="group" name={name} warning="Its committed offsets go with it." submit={remove} onClose={close} />}
     </>

@@ -5,7 +5,7 @@ import { call, SORTED_MS, url, usePoll } from "../api";
 import { Choice, Dialog, Field, type Values } from "../dialog";
 import { count, duration, moment, NONE, number, sentence } from "../format";
 import { Action, Badge, Card, type Column, Loaded, Note, Pager, Shell, Table } from "../parts";
-import type { DeadLetter, DeadLetters, Done, GroupDetail, Place, Redriven, Waiting } from "../types";
+import type { ChangedJobs, DeadLetter, DeadLetters, Done, GroupDetail, Place, Redriven, Waiting } from "../types";
 
 const STATES = {
   available: ["plain", "waits for a member"],
@@ -94,7 +94,7 @@ export function Jobs({ group, occasion, onChange }: { group: GroupDetail; occasi
   const path = (list: string) => (why ? undefined : url`groups/${name}/${list}`);
   const waiting = usePoll<Waiting>(all ? path("waiting") : undefined, undefined, SORTED_MS, String(occasion));
   const letters = usePoll<DeadLetters>(path("dead-letters"), undefined, SORTED_MS, String(occasion));
-  const [[record, letter], choose] = useState<[Place?, DeadLetter?]>([]);
+  const [[record, letter], choose] = useState<[[JobAction, Place]?, DeadLetter?]>([]);
   function close() {
     choose([]);
     onChange();
@@ -103,6 +103,11 @@ export function Jobs({ group, occasion, onChange }: { group: GroupDetail; occasi
     <Action kind="small" label={`${verb} ${named(it)}`} onClick={onClick}>
       {verb}
     </Action>
+  );
+  const buttons = (it: Place) => (
+    <>
+      {button("Run now", it, () => choose([["run-now", it]]))} {button("Cancel", it, () => choose([["cancel", it]]))}
+    </>
   );
   if (why) return <Note tone="plain">{sentence(why)}</Note>;
   return (
@@ -115,7 +120,7 @@ export function Jobs({ group, occasion, onChange }: { group: GroupDetail; occasi
                 <Table
                   name="Waiting records"
                   rows={items}
-                  columns={[["Due", (it) => moment(it.due_ms), "time"], ...PLACE, ["", (it) => button("Cancel", it, () => choose([it])), "number"]]}
+                  columns={[["Due", (it) => moment(it.due_ms), "time"], ...PLACE, ["", buttons, "number"]]}
                 />
                 {not_listed > 0 && <p class="dim">{count(not_listed, "record")} can be listed only once a member has fetched.</p>}
                 {items.length >= 100 && <p class="dim">These are due first.</p>}
@@ -149,7 +154,7 @@ export function Jobs({ group, occasion, onChange }: { group: GroupDetail; occasi
           )}
         </Loaded>
       </Card>
-      {record && <CancelDialog name={name} topics={[record.topic]} only={record} onClose={close} />}
+      {record && <JobsDialog action={record[0]} name={name} topics={[record[1].topic]} only={record[1]} onClose={close} />}
       {letter && <RedriveDialog name={name} topics={[letter.topic]} only={letter} onClose={close} />}
     </>
   );
@@ -163,27 +168,59 @@ interface Change<T> {
   onClose: () => void;
 }
 
-export function CancelDialog({ name, topics, only, onClose }: Change<Place>) {
-  const send = (values: Values, query: string) =>
-    call<Done>("POST", url`groups/${name}/cancel` + query, { topic: values("topic"), partition: Number(values("partition")), offsets: values("offsets") });
+const JOB_ACTIONS = {
+  cancel: { title: "Cancel records of", verb: "Cancel these records", note: "The group will never get those that are cancelled. They stay in the topic." },
+  "run-now": { title: "Run waiting records of", verb: "Run these records now", note: "Those that become due do not run again at their time." },
+};
+
+export type JobAction = keyof typeof JOB_ACTIONS;
+
+/** How many records have each result. */
+function results({ items }: ChangedJobs): string {
+  const sums = new Map<string, number>();
+  for (const it of items) sums.set(it.result, (sums.get(it.result) ?? 0) + it.last - it.first + 1);
+  return [...sums].map(([result, all]) => `${count(all, "record")}: ${result}.`).join(" ") || "No such record is unfinished or waiting.";
+}
+
+export function JobsDialog({ action, name, topics, only, onClose }: Change<Place> & { action: JobAction }) {
+  const { title, verb, note } = JOB_ACTIONS[action];
+  const [isByKey, setByKey] = useState(false);
+  const which = (values: Values) => (isByKey ? { key: values("key") } : { partition: Number(values("partition")), offsets: values("offsets") });
+  const send = (values: Values, query: string) => call<ChangedJobs>("POST", url`groups/${name}/${action}` + query, { topic: values("topic"), ...which(values) });
+  const show = (found: ChangedJobs) => (
+    <Note tone={action === "cancel" ? "warn" : "plain"}>
+      {results(found)} {found.items.length > 0 && note}
+    </Note>
+  );
+  async function submit(values: Values): Promise<[string, Done]> {
+    const done = await send(values, "");
+    return [results(done), done];
+  }
   return (
     <Dialog
-      title={`Cancel records of ${name}`}
-      verb="Cancel these records"
-      preview={{ ask: (values) => send(values, "?dry_run=true"), show: () => <Note tone="warn">The group will never get these records. They stay in the topic.</Note> }}
-      isDangerous={() => true}
-      submit={async (values) => [`Cancelled ${values("offsets")} for ${name}.`, await send(values, "")]}
+      title={`${title} ${name}`}
+      verb={verb}
+      preview={{ ask: (values) => send(values, "?dry_run=true"), show, refuses: (found) => !found.items.length }}
+      isDangerous={() => action === "cancel"}
+      submit={submit}
       onClose={onClose}
     >
       <Choice name="Topic" field="topic" options={topics} />
-      <div class="row even">
-        <Field name="Partition">
-          <input name="partition" type="number" min="0" defaultValue={String(only?.partition ?? 0)} required />
+      <Choice name="Select by" field="by" options={["position", "key"]} onChange={(it) => setByKey(it === "key")} />
+      {isByKey ? (
+        <Field name="Key">
+          <input name="key" autocomplete="off" spellcheck={false} defaultValue={only?.key ?? ""} required />
         </Field>
-        <Field name="Offsets" hint="3, or 3-5">
-          <input name="offsets" autocomplete="off" defaultValue={only && String(only.offset)} required />
-        </Field>
-      </div>
+      ) : (
+        <div class="row even">
+          <Field name="Partition">
+            <input name="partition" type="number" min="0" defaultValue={String(only?.partition ?? 0)} required />
+          </Field>
+          <Field name="Offsets" hint="3, or 3-5">
+            <input name="offsets" autocomplete="off" defaultValue={only && String(only.offset)} required />
+          </Field>
+        </div>
+      )}
     </Dialog>
   );
 }
