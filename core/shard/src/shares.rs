@@ -243,7 +243,10 @@ impl Shares {
         let bounds = replicas.share_bounds(key.partition)?;
         let loaded = self.hosted.get(key).and_then(Hosted::loaded);
         let view = loaded.map(|it| it.machine.view(now));
-        let first_unfinished = |it: &PartitionView| it.ranges.first().map_or(it.end, |it| it.first);
+        let first_unfinished = |it: &PartitionView| {
+            let in_flight = it.ranges.first().map(|it| it.first);
+            (in_flight.into_iter().chain(it.first_in_log)).fold(it.end, Offset::min)
+        };
         let start = view.as_ref().map_or(stored_start, first_unfinished);
         let ahead = replicas
             .ahead_of(key.partition, start)
@@ -371,6 +374,7 @@ impl Shares {
         };
         hosted.review_changes(cx.now, cx.out);
         if let Some(loaded) = hosted.loaded_mut() {
+            (loaded.machine).allow_extension(cx.replicas.view().has_share_extensions());
             loaded.review_unsent(cx.now.mono, &mut self.replies, cx.out);
         }
         // Parked fetches go first, or a scan could push the batches that they have waited for out of memory.

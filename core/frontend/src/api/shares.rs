@@ -121,7 +121,7 @@ fn told(
     SharedPartition {
         start_timestamp_ms,
         held: count(leader::RangeState::Held),
-        delayed: count(leader::RangeState::Delayed),
+        delayed: count(leader::RangeState::Delayed) + view.delayed_in_log,
         expired: view.counters.expired,
         dead_letters: count(leader::RangeState::Archiving),
         trouble: refusal.or_else(|| view.dead_letter_error.as_deref().map(str::to_owned)),
@@ -147,7 +147,7 @@ fn details(view: &PartitionView, most: usize, is_read_committed: bool) -> Detail
     });
     Details {
         is_read_committed,
-        blocked: count(view, leader::RangeState::Blocked),
+        blocked: count(view, leader::RangeState::Blocked).saturating_add(view.blocked_in_log),
         blocking_keys: keys.take(most).collect(),
         next_blocks: blocks.take(most).collect(),
         cancelled: cancelled.take(most).collect(),

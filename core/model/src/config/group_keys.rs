@@ -203,7 +203,7 @@ config_keys! { KEYS:
     "chronik.share.order" String ["none"] Validator::OneOf(&["none", "key"]), PerTopic Honoured
         "With key, a share group gets the records of each key one at a time, in the order of their offsets.";
     "chronik.share.redelivery.backoff.max.ms" Int ["60000"] at_least(0), PerTopic Honoured
-        "Longest time in milliseconds that a record waits for its next delivery.";
+        "Milliseconds at which the back-off of a record stops doubling. It never shortens the first wait, and unless it is set, it is at least eight times that.";
     "chronik.share.redelivery.backoff.ms" Int ["0"] at_least(0), PerTopic Honoured
         "Milliseconds that a record waits for its second delivery to a share group, after a release or an expired lock. The time doubles with each attempt.";
     "consumer.assignment.interval.ms" Int ["1000"] at_least(0), PerTopic Honoured(NextHeartbeat)

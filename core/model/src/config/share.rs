@@ -37,12 +37,14 @@ pub struct ShareSettings {
     pub write_timeout_ms: i64,
 }
 
+const BACKOFF_MAX: &str = "chronik.share.redelivery.backoff.max.ms";
+
 /// The effective settings of one share group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareConfig {
     /// Wait of a record after its first attempt has failed; 0 for none.
     pub backoff_ms: i64,
-    /// Longest wait of such a record.
+    /// Its wait doubles up to this, before jitter is added.
     pub backoff_max_ms: i64,
     /// Where rejected and exhausted records go.
     pub dead_letters: Option<DeadLetters>,
@@ -105,9 +107,16 @@ impl ShareConfig {
         };
         let is_on = |name| text(name).eq_ignore_ascii_case("true");
         let topic = TopicName::new(&text(DEAD_LETTER_TOPIC)).ok();
+        let backoff_ms = long("chronik.share.redelivery.backoff.ms");
+        // A maximum that nobody has set lets the wait double through the five attempts of the default.
+        let factor = if overrides.contains_key(BACKOFF_MAX) {
+            1
+        } else {
+            8
+        };
         Self {
-            backoff_ms: long("chronik.share.redelivery.backoff.ms"),
-            backoff_max_ms: long("chronik.share.redelivery.backoff.max.ms"),
+            backoff_ms,
+            backoff_max_ms: long(BACKOFF_MAX).max(backoff_ms.saturating_mul(factor)),
             dead_letters: topic.map(|topic| DeadLetters {
                 topic,
                 copies_record: is_on("errors.deadletterqueue.copy.record.enable"),

@@ -67,15 +67,16 @@ impl Shares {
         // The times of waiting records may take as much as the cached indexes.
         let bytes = usize::try_from(of_node / u64::from(cx.config.count)).unwrap_or(usize::MAX);
         let machine = hosted.machine_mut().expect("it is scanned");
+        machine.allow_extension(cx.replicas.view().has_share_extensions());
         machine.follow_log_start(bounds.log_start);
         machine.allow_bytes(bytes / self.with_waiting.len().max(1));
-        // New records may be due already, where the cursor was held back.
-        for kind in ScanKind::ALL.into_iter().chain([ScanKind::Due]) {
+        // New records may be due already, where the cursor was held back, and due ones may be parked.
+        for kind in (ScanKind::ALL.into_iter()).chain([ScanKind::Due, ScanKind::Sweep]) {
             self.scan_for(kind, key, &bounds, cx);
         }
         if self
             .scanning(key)
-            .is_some_and(|it| it.machine.has_waiting())
+            .is_some_and(|it| it.machine.has_waiting() || it.machine.has_shelved())
         {
             self.with_waiting.insert(number);
         } else {
@@ -134,7 +135,7 @@ impl Shares {
         {
             show_all(kind, cx.now, &mut loaded.machine, &bounds, &mut window);
         }
-        if kind != ScanKind::Rebuild {
+        if !matches!(kind, ScanKind::Rebuild | ScanKind::Count) {
             self.windows.add(window);
             self.sweep_by(cx.now.mono.plus_ms(KEEP_MS));
         }

@@ -17,6 +17,10 @@ struct Timed {
     cancelled: Vec<Cancelled>,
     /// The cursor of the records that are not in flight yet.
     horizon_ms: Option<i64>,
+    /// The shelved offsets among those that are asked for, sorted.
+    shelved: Vec<(Span, Standing)>,
+    /// The offsets among which records are parked. Only their keys tell them from finished ones.
+    parked: Spans,
 }
 
 impl SharePartition {
@@ -83,7 +87,7 @@ impl SharePartition {
             let span = record.offset..record.offset.next();
             if self.ranges.kind_at(record.offset).is_none()
                 && self.schedule.is_waiting(record)
-                && self.schedule.cancel(&span, self.ranges.end()).is_ok()
+                && self.schedule.cancel(&span, self.unseen_from()).is_ok()
             {
                 self.ranges.change(span, |range| {
                     (range.state, range.changed) = (State::Available, change);
@@ -106,7 +110,7 @@ impl SharePartition {
     }
 
     fn cancel_each(&mut self, spans: &Spans, most: usize) -> Result<(), ErrorCode> {
-        let (spans, unread) = (spans.as_slice(), self.ranges.end());
+        let (spans, unread) = (spans.as_slice(), self.unseen_from());
         let new = (spans.iter())
             .filter(|it| self.schedule.needs_room_for(it, unread) && !self.given_up.has_all(it));
         self.check_room(new.count(), most)?;
@@ -124,6 +128,7 @@ impl SharePartition {
     fn end_backoffs(&mut self, spans: &Spans) {
         let change = self.next_change();
         for span in spans.as_slice() {
+            self.hasten_shelved(span, change);
             self.ranges.change(span.clone(), |range| {
                 if range.state.kind() == Some(RangeState::Delayed) {
                     (range.state, range.changed) = (State::Available, change);
@@ -141,7 +146,7 @@ impl SharePartition {
     }
 
     fn standings(&self, wall_ms: i64, spans: &[Span]) -> Vec<StandingSpan> {
-        let (timed, mut all) = (self.timed(wall_ms), Vec::<StandingSpan>::new());
+        let (timed, mut all) = (self.timed(wall_ms, spans), Vec::<StandingSpan>::new());
         for span in spans {
             let mut next = span.start;
             while next < span.end {
@@ -160,7 +165,7 @@ impl SharePartition {
         all
     }
 
-    fn timed(&self, wall_ms: i64) -> Timed {
+    fn timed(&self, wall_ms: i64, spans: &[Span]) -> Timed {
         let stored = self.schedule.stored();
         let mut parts = stored.stretches;
         // Blocks leave out where nothing waits, which spares the asker most of its reads.
@@ -175,6 +180,8 @@ impl SharePartition {
         Timed {
             parts,
             cancelled: stored.cancelled,
+            shelved: self.shelf.standings(spans),
+            parked: Spans::from_iter(self.parked.spans()),
             horizon_ms: (self.config.delay_ms).map(|_| self.horizon_ms(wall_ms)),
         }
     }
@@ -204,7 +211,17 @@ impl SharePartition {
             None => {
                 let (part, part_end) = locate(&timed.parts, start, |it| &it.span);
                 let (given_up, given_up_end) = locate(self.given_up.spans(), start, |it| it);
-                let standing = given_up.map_or(Standing::Finished, |_| Standing::GivenUp);
+                let (shelved, shelved_end) = locate(&timed.shelved, start, |it| &it.0);
+                if let Some((_, standing)) = shelved {
+                    return until(end.min(shelved_end), *standing, None);
+                }
+                let (parked, parked_end) = locate(timed.parked.as_slice(), start, |it| it);
+                let standing = match (parked.filter(|_| cancelled.is_none()), given_up) {
+                    (Some(_), None) => Standing::Due,
+                    (None, None) => Standing::Finished,
+                    (_, Some(_)) => Standing::GivenUp,
+                };
+                let end = end.min(shelved_end).min(parked_end);
                 let cursor_ms = part.filter(|_| cancelled.is_none()).map(|it| it.cursor_ms);
                 return until(end.min(part_end).min(given_up_end), standing, cursor_ms);
             }

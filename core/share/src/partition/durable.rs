@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use chronik_model::config::ShareConfig;
 use chronik_model::{LeaderEpoch, Mono, Now, Offset, mutant};
 
+use super::parked::Parked;
 use super::ranges::{Range, State};
 use super::schedule::Schedule;
 use super::verdict::longest_backoff_ms;
@@ -31,11 +32,19 @@ impl SharePartition {
         (loaded.schedule, loaded.losses) = (Schedule::load(supplement, start), supplement.losses);
         loaded.given_up = supplement.extension.given_up.clone();
         loaded.early = supplement.extension.early.clone();
+        let mut backlog = supplement.extension.backlog.clone();
+        // Records that have only come into flight are not stored.
+        let seen = backlog.keys.iter().map(|it| it.goal.end);
+        let end = seen.chain(backlog.span().map(|it| it.end)).max();
+        loaded.ranges.extend_to(end.unwrap_or_default());
         // New records extend the last stretch. Only a restore can bring ranges behind it.
         if let Some(waiting) = loaded.schedule.span() {
             loaded.ranges.extend_to(waiting.end);
             loaded.ranges.cut(waiting.end);
         }
+        backlog.keep(&(loaded.ranges.start()..loaded.ranges.end()));
+        loaded.parked = Parked::load(backlog.keys);
+        loaded.load_shelf(now, backlog.lots);
         loaded.configure(config);
         loaded
     }
@@ -51,6 +60,8 @@ impl SharePartition {
             supplement.cut(end);
             self.schedule = Schedule::load(&supplement, self.ranges.start());
             self.whole_until = self.next_change();
+            self.parked.keep(&(Offset::ZERO..end));
+            self.finish_shelved(&(end..Offset(i64::MAX)), self.whole_until);
         }
         self.settle();
     }
@@ -111,19 +122,27 @@ impl SharePartition {
             false => self.ranges.changed_since(since),
         };
         // Such a range says what no range would say, unless it is laid over a record that was waiting.
-        let is_plain =
-            |it: &StoredRange| (it.state, it.delivery_count) == (DeliveryState::Available, 0);
+        let is_plain = |it: &StoredRange| {
+            (it.state, it.delivery_count, it.backoff_until_ms)
+                == (DeliveryState::Available, 0, None)
+        };
         let needs_plain = !whole && !mutant!(AdmissionNotStored);
         let ranges = changed
             .into_iter()
             .map(|it| stored(now, it, self.is_lock_stored(&it.state)));
+        let mut supplement = self.supplement();
+        let backlog = &mut supplement.extension.backlog;
+        backlog.keeps_lots = !whole && self.has_shelved() && self.shelf.changed <= self.confirmed;
+        if !backlog.keeps_lots {
+            backlog.lots = self.shelf.stored(now);
+        }
         StateWrite {
             state_epoch,
             leader_epoch,
             start_offset: self.ranges.start(),
             ranges: ranges.filter(|it| needs_plain || !is_plain(it)).collect(),
             whole,
-            supplement: self.supplement(),
+            supplement,
         }
     }
 
@@ -144,6 +163,7 @@ impl SharePartition {
         }
         supplement.extension.given_up = self.given_up.clone();
         supplement.extension.early = self.early.clone();
+        supplement.extension.backlog.keys = self.parked.stored();
         supplement.losses = Losses {
             given_up: self.losses.given_up.saturating_add(self.counters.discarded),
             expired: self.losses.expired.saturating_add(self.counters.expired),
@@ -154,6 +174,12 @@ impl SharePartition {
 
     fn load_range(&mut self, now: Now, stored: &StoredRange) {
         let (span, attempts) = (stored.first..stored.end, stored.delivery_count.max(0));
+        if let (DeliveryState::Available, 0, Some(timestamp_ms)) =
+            (stored.state, attempts, stored.backoff_until_ms)
+        {
+            self.ranges.extend_to(span.end);
+            return self.hold_back(span, timestamp_ms, 0);
+        }
         let peers = u32::try_from(span.end.since(span.start)).unwrap_or(u32::MAX);
         // The clock of the last leader may have been far ahead. Then the nearer end is stored, or each load would wait anew.
         let left_ms =
@@ -198,18 +224,25 @@ impl SharePartition {
     }
 }
 
+/// The end of a wait as it is stored.
+pub(super) fn wall_ms_of(now: Now, until: Mono) -> i64 {
+    let left_ms = i64::try_from(until.since(now.mono).as_millis()).unwrap_or(i64::MAX);
+    (now.wall_ms.saturating_add(left_ms)).saturating_add(ROUNDING_MS)
+}
+
 /// A running attempt does not count yet.
 fn stored(now: Now, range: &Range, has_lock: bool) -> StoredRange {
-    let wall_ms = |until: Mono| {
-        let left_ms = i64::try_from(until.since(now.mono).as_millis()).unwrap_or(i64::MAX);
-        (now.wall_ms.saturating_add(left_ms)).saturating_add(ROUNDING_MS)
-    };
+    let wall_ms = |until: Mono| wall_ms_of(now, until);
     let mut backoff_until_ms = None;
     let (state, delivery_count) = match range.state {
         State::Available | State::Blocked => (DeliveryState::Available, range.attempts),
         State::Delayed { until } => {
             backoff_until_ms = (!mutant!(BackoffEndNotStored)).then(|| wall_ms(until));
             (DeliveryState::Available, range.attempts)
+        }
+        State::Soon { timestamp_ms } => {
+            backoff_until_ms = Some(timestamp_ms);
+            (DeliveryState::Available, 0)
         }
         State::Held { until, .. } if has_lock => {
             backoff_until_ms = Some(wall_ms(until));

@@ -171,7 +171,7 @@ impl SharePartition {
         self.ranges.change(span, |range| {
             if matches!(
                 range.state,
-                State::Available | State::Blocked | State::Delayed { .. }
+                State::Available | State::Blocked | State::Delayed { .. } | State::Soon { .. }
             ) {
                 range.finish(change);
             }

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! With a delay, a record first waits in the `schedule`. With `order`, it is *blocked* instead of available while another
-//! record of its key is ahead.
+//! record of its key is ahead. Many blocked records are `parked` in the log, and many delayed ones go to the `shelf`.
 //!
 //! The state changes at once, and nothing is rolled back. Each change that has to be stored has a number. The host writes the
 //! changes, and answers an acknowledgement when its number is confirmed.
@@ -22,9 +22,11 @@ mod durable;
 mod loan;
 mod locks;
 mod order;
+mod parked;
 mod ranges;
 mod scan;
 mod schedule;
+mod shelf;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -41,10 +43,12 @@ pub use acks::{Ack, AckKind, ShareAcks};
 pub use loan::Loan;
 pub use order::KeyHash;
 use order::Order;
+use parked::Parked;
 pub use ranges::Span;
 use ranges::{Ranges, State};
 pub use scan::{Scan, ScanKind, Seen};
 use schedule::Schedule;
+use shelf::Shelf;
 use verdict::{Verdict, backoff_ms};
 pub use view::{
     Acquired, BlockingKey, Counters, PartitionView, RangeState, RangeView, WaitingBlock,
@@ -65,6 +69,14 @@ pub struct SharePartition {
     schedule: Schedule,
     /// Set if the group has order by key.
     order: Option<Order>,
+    parked: Parked,
+    shelf: Shelf,
+    /// Order knows so many records at most.
+    most_keys: usize,
+    /// The feature version lets it store an extension.
+    is_extended: bool,
+    /// The timestamps of the records that are in flight before they are due, with their offsets. Some may be finished since.
+    soon: BinaryHeap<Reverse<(i64, Offset, Offset)>>,
     /// No lock ends before this.
     lock_due: Option<Mono>,
     /// Set once the host has asked for that, in a group with order by key.
@@ -145,6 +157,11 @@ impl SharePartition {
         self.settle();
     }
 
+    /// Says whether the feature version can store records that wait in the log for their keys or for a back-off.
+    pub const fn allow_extension(&mut self, is_allowed: bool) {
+        self.is_extended = is_allowed;
+    }
+
     /// No unfinished or waiting offset comes before it.
     #[must_use]
     pub fn start(&self) -> Offset {
@@ -212,11 +229,15 @@ impl SharePartition {
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
         let backoff = self.backoffs.peek().map(|it| it.0.0);
-        self.lock_due.into_iter().chain(backoff).min()
+        [self.lock_due, backoff, self.shelf.deadline()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Ends the locks and the back-offs that have run out.
     pub fn tick(&mut self, now: Mono) {
+        self.shelf.now = now;
         let is_over = |state: &State| state.until().is_some_and(|until| until <= now);
         if self.lock_due.is_some_and(|due| due <= now) {
             self.end_loaded_locks(now);
@@ -245,12 +266,16 @@ impl SharePartition {
         if log_start <= start {
             return;
         }
-        let (change, expired) = (self.next_change(), &mut self.counters.expired);
-        *expired += self.schedule.follow_log_start(log_start);
+        let change = self.next_change();
+        let shelved = self.finish_shelved(&(start..log_start), change);
+        let expired = &mut self.counters.expired;
+        let parked = self.parked.keep(&(log_start..Offset(i64::MAX)));
+        *expired = expired.saturating_add(shelved.saturating_add(parked));
+        *expired = expired.saturating_add(self.schedule.follow_log_start(log_start));
         self.ranges.extend_to(log_start);
         self.ranges.change(start..log_start, |range| {
             if !range.state.is_finished() {
-                *expired += range.records();
+                *expired = expired.saturating_add(range.records());
                 range.finish(change);
             }
         });
@@ -307,13 +332,20 @@ impl SharePartition {
     /// Whether a record waits for the end of its back-off.
     #[must_use]
     pub fn has_delayed(&self) -> bool {
-        self.ranges.count(RangeState::Delayed) > 0
+        self.ranges.count(RangeState::Delayed) > 0 || self.has_shelved()
+    }
+
+    /// Whether records wait for that in the log.
+    #[must_use]
+    pub fn has_shelved(&self) -> bool {
+        !self.shelf.is_empty()
     }
 
     /// About what it takes for waiting records and for keys, in bytes.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
-        self.schedule.memory_bytes() + self.order.as_ref().map_or(0, Order::memory_bytes)
+        let of_keys = self.order.as_ref().map_or(0, Order::memory_bytes);
+        self.schedule.memory_bytes() + of_keys + self.parked.bytes + self.shelf.bytes
     }
 
     fn at(config: ShareConfig, start: Offset) -> Self {
@@ -322,6 +354,11 @@ impl SharePartition {
             ranges: Ranges::at(start),
             schedule: Schedule::load(&Supplement::default(), start),
             order: None,
+            parked: Parked::default(),
+            shelf: Shelf::default(),
+            most_keys: usize::MAX,
+            is_extended: false,
+            soon: BinaryHeap::new(),
             lock_due: None,
             stores_locks: false,
             backoffs: BinaryHeap::new(),
@@ -338,16 +375,16 @@ impl SharePartition {
 
     /// Ends each call that changes anything: keys go on, and the start offset moves.
     fn settle(&mut self) {
-        if let Some(order) = &mut self.order {
-            order.review(&mut self.ranges, self.changes);
+        self.review_keys();
+        self.shelve();
+        while self.unshelve() {
+            self.review_keys();
         }
-        self.schedule.shrink(self.ranges.end());
+        self.schedule.shrink(self.unseen_from());
         self.trim_early();
-        let floor = self
-            .schedule
-            .span()
-            .map(|it| it.start)
-            .filter(|_| !mutant!(StartPassesWaiting));
+        let waiting = (self.schedule.span()).filter(|_| !mutant!(StartPassesWaiting));
+        let floor = waiting.map(|it| it.start).into_iter();
+        let floor = floor.chain(self.first_in_log()).min();
         self.ranges.trim(floor);
         self.ranges.invariants(floor);
         assert!(
@@ -358,6 +395,26 @@ impl SharePartition {
             self.ranges.count(RangeState::Held) == 0 || self.lock_due.is_some(),
             "a tick comes for each lock"
         );
+    }
+
+    fn review_keys(&mut self) {
+        if let Some(order) = &mut self.order {
+            order.review(&mut self.ranges, self.changes);
+            order.unread = order.unread.and_then(|from| {
+                let in_flight = self.ranges.unfinished_from(from).into_iter();
+                in_flight.chain(self.shelf.first_from(from)).min()
+            });
+        }
+    }
+
+    /// No record before it is parked or shelved.
+    fn first_in_log(&self) -> Option<Offset> {
+        (self.parked.first().into_iter().chain(self.shelf.first)).min()
+    }
+
+    /// From this offset on, a scan may yet bring a record into flight although its time has passed. So cancellations are kept.
+    fn unseen_from(&self) -> Offset {
+        self.parked.unswept_from(self.ranges.end())
     }
 
     const fn next_change(&mut self) -> u64 {

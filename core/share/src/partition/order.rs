@@ -1,13 +1,14 @@
 //! Order by key. A record is available only if no lower unfinished offset has its key, and no record of that key is busy.
 //!
 //! A record is *busy* while it is held, and until its finish is confirmed. So a new leader repeats only the newest record of a
-//! key. Keys are hashes, and nothing of them is stored: a load reads them from the log.
+//! key. Keys are hashes, and a load reads them from the log. It knows those of the records in flight and on the shelf.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
 
 use chronik_model::{Offset, mutant};
 
+use super::parked::Parked;
 use super::ranges::{Ranges, State};
 use super::{BlockingKey, RangeState};
 
@@ -15,7 +16,7 @@ use super::{BlockingKey, RangeState};
 pub type KeyHash = NonZeroU64;
 
 /// About what one record takes in the trees.
-const RECORD_BYTES: usize = 64;
+pub(super) const RECORD_BYTES: usize = 64;
 
 /// The keys of the unfinished records of one share-partition.
 #[derive(Debug, Default)]
@@ -66,14 +67,23 @@ impl Order {
         Some(if is_any_held { Offset::ZERO } else { unread })
     }
 
-    /// Takes the key of an unfinished record.
+    /// Takes the key of a record that is in flight or on the shelf.
     pub(super) fn join(&mut self, offset: Offset, key: KeyHash, ranges: &mut Ranges) {
-        if let Some(kind) = ranges.kind_at(offset)
-            && self.keys.insert(offset, key).is_none()
-        {
+        if self.keys.insert(offset, key).is_none() {
             self.by_key.insert((key, offset));
+            let kind = ranges.kind_at(offset).unwrap_or(RangeState::Delayed);
             self.see_state(key, offset, kind, ranges);
         }
+    }
+
+    /// Whether a key has at least so many records.
+    pub(super) fn has(&self, key: KeyHash, count: usize) -> bool {
+        offsets_of(&self.by_key, key).take(count).count() == count
+    }
+
+    /// The first record of the key of this one.
+    pub(super) fn first_with(&self, offset: Offset) -> Option<Offset> {
+        self.first_of(*self.keys.get(&offset)?)
     }
 
     /// Acts on all records that have got another state. Those that are finished were so by `change` at the latest.
@@ -89,7 +99,6 @@ impl Order {
             }
         }
         ranges.moved = Some(Vec::new());
-        self.unread = self.unread.and_then(|it| ranges.unfinished_from(it));
     }
 
     /// All changes up to this one are durable.
@@ -101,14 +110,13 @@ impl Order {
     }
 
     /// The `most` keys that have the most records behind their first.
-    pub(super) fn blocking(&self, most: usize) -> Vec<BlockingKey> {
-        let records = Vec::from_iter(self.by_key.iter().copied());
-        let keys = records.chunk_by(|a, b| a.0 == b.0).filter_map(|records| {
-            let ((_, first), behind) = records.split_first()?;
-            let (first, behind) = (*first, behind.len() as u64);
-            (behind > 0).then_some(BlockingKey { first, behind })
-        });
-        let mut keys = Vec::from_iter(keys);
+    pub(super) fn blocking(&self, most: usize, parked: &Parked) -> Vec<BlockingKey> {
+        let (mut records, mut keys) = (self.by_key.iter().copied().peekable(), Vec::new());
+        while let Some((key, first)) = records.next() {
+            let known = std::iter::from_fn(|| records.next_if(|it| it.0 == key)).count();
+            let behind = parked.records_of(key).saturating_add(known as u64);
+            keys.extend((behind > 0).then_some(BlockingKey { first, behind }));
+        }
         keys.sort_unstable_by_key(|it| (std::cmp::Reverse(it.behind), it.first));
         keys.truncate(most);
         keys
@@ -143,7 +151,9 @@ impl Order {
     /// Only the first record of a key is ever available, so a new first one has to block no more than the second.
     fn pass_on(&self, key: KeyHash, ranges: &mut Ranges) {
         let is_free = offsets_of(&self.busy, key).next().is_none();
-        for (offset, may_go) in offsets_of(&self.by_key, key).zip([is_free, false]) {
+        for (offset, may_go) in
+            offsets_of(&self.by_key, key).zip([is_free, mutant!(BlockedRecordLent)])
+        {
             set_available(ranges, offset, may_go);
         }
     }

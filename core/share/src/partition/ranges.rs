@@ -27,6 +27,8 @@ pub(super) struct Ranges {
     changes: VecDeque<(u64, Span)>,
     /// The offsets that have got another state, if order by key wants to know.
     pub(super) moved: Option<Vec<Span>>,
+    /// How many offsets have become delayed or blocked, since the shelf has last looked at those.
+    pub(super) rested: i64,
 }
 
 /// The offsets in one state.
@@ -58,6 +60,10 @@ pub(super) enum State {
     Delayed {
         until: Mono,
     },
+    /// In flight before it is due, so that it has its place in its key.
+    Soon {
+        timestamp_ms: i64,
+    },
     Held {
         member: Arc<str>,
         until: Mono,
@@ -74,6 +80,7 @@ impl Ranges {
             tallies: Default::default(),
             changes: VecDeque::new(),
             moved: None,
+            rested: 0,
         }
     }
 
@@ -204,7 +211,7 @@ impl Ranges {
         };
         assert!(
             !first.state.is_finished() || floor == Some(first.span.start),
-            "the start offset is unfinished, or begins a stretch"
+            "the start offset is unfinished, or records wait in the log from it on"
         );
         assert_eq!(last.span.end, self.end, "the last range has the end");
     }
@@ -263,6 +270,9 @@ impl Ranges {
             if range.state.kind() != kind {
                 leave(&mut self.tallies, kind, &range.span);
                 enter(&mut self.tallies, range.state.kind(), &range.span);
+                if matches!(range.state, State::Blocked | State::Delayed { .. }) {
+                    self.rested = self.rested.saturating_add(range.len());
+                }
                 if let Some(moved) = &mut self.moved {
                     moved.push(range.span.clone());
                 }
@@ -336,7 +346,7 @@ impl State {
         match self {
             Self::Available => Some(RangeState::Available),
             Self::Blocked => Some(RangeState::Blocked),
-            Self::Delayed { .. } => Some(RangeState::Delayed),
+            Self::Delayed { .. } | Self::Soon { .. } => Some(RangeState::Delayed),
             Self::Held { .. } => Some(RangeState::Held),
             Self::Archiving(_) => Some(RangeState::Archiving),
             Self::Finished => None,
@@ -359,7 +369,11 @@ impl State {
     pub(super) const fn until(&self) -> Option<Mono> {
         match self {
             Self::Delayed { until } | Self::Held { until, .. } => Some(*until),
-            Self::Available | Self::Blocked | Self::Archiving(_) | Self::Finished => None,
+            Self::Available
+            | Self::Blocked
+            | Self::Soon { .. }
+            | Self::Archiving(_)
+            | Self::Finished => None,
         }
     }
 }

@@ -88,27 +88,22 @@ impl<'a> Verdict<'a> {
     }
 }
 
-/// The back-off after so many attempts, in ms. It doubles with each. Jitter adds up to a fifth, so that records which have
-/// failed together do not return together.
+/// The back-off after so many attempts, in ms. It doubles with each, up to its maximum. Jitter adds up to a fifth to that, so
+/// that records which have failed together do not return together.
 pub(super) fn backoff_ms(config: &ShareConfig, attempts: i16, offset: Offset) -> i64 {
     let mut rng = Rng::new(offset.0.cast_unsigned() ^ (u64::from(attempts.cast_unsigned()) << 48));
     let plain_ms = plain_backoff_ms(config, attempts);
     let jitter_ms = rng.below(plain_ms.unsigned_abs() / 5 + 1).cast_signed();
-    plain_ms
-        .saturating_add(jitter_ms)
-        .min(config.backoff_max_ms)
+    plain_ms.saturating_add(jitter_ms)
 }
 
 /// The most that [`backoff_ms`] gives for any offset.
 pub(super) fn longest_backoff_ms(config: &ShareConfig, attempts: i16) -> i64 {
     let plain_ms = plain_backoff_ms(config, attempts);
-    plain_ms
-        .saturating_add(plain_ms / 5)
-        .min(config.backoff_max_ms)
+    plain_ms.saturating_add(plain_ms / 5)
 }
 
 fn plain_backoff_ms(config: &ShareConfig, attempts: i16) -> i64 {
-    config
-        .backoff_ms
-        .saturating_mul(1 << (attempts - 1).clamp(0, 32))
+    let doubled_ms = (config.backoff_ms).saturating_mul(1 << (attempts - 1).clamp(0, 32));
+    doubled_ms.min(config.backoff_max_ms.max(config.backoff_ms))
 }

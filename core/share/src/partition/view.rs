@@ -29,15 +29,23 @@ pub struct PartitionView {
     pub start: Offset,
     /// No offset from here on has been delivered.
     pub end: Offset,
-    /// Offsets between `start` and `end` that are finished, or wait for their time.
+    /// Offsets between `start` and `end` that are not in flight: they are finished, or wait in the log.
     pub finished: u64,
+    /// How many of those are in a back-off.
+    pub delayed_in_log: u64,
+    /// How many of them wait for other records of their keys.
+    pub blocked_in_log: u64,
+    /// The first of either.
+    pub first_in_log: Option<Offset>,
+    /// No further record comes into flight, since the state has no room for more records in a back-off.
+    pub is_full: bool,
     /// The unfinished offsets between `start` and `end`, in order.
     pub ranges: Vec<RangeView>,
     /// What has happened since the leader has loaded the state.
     pub counters: Counters,
     /// Why the last dead letter could not be written, until one is.
     pub dead_letter_error: Option<Arc<str>>,
-    /// The waiting, cancelled and lost records, as the next write stores them.
+    /// The waiting, cancelled and lost records, as the next write stores them, but without the lots.
     pub supplement: Supplement,
     /// The blocks in which the next 100 records become due, by their earliest. After a load, some are not known yet.
     pub next_blocks: Vec<WaitingBlock>,
@@ -132,6 +140,7 @@ impl SharePartition {
                 State::Available
                 | State::Blocked
                 | State::Delayed { .. }
+                | State::Soon { .. }
                 | State::Archiving(_)
                 | State::Finished => None,
             };
@@ -146,19 +155,24 @@ impl SharePartition {
             })
         });
         let (start, end) = (self.ranges.start(), self.ranges.end());
+        let (supplement, (delayed, behind)) = (self.supplement(), self.shelf.counts());
         PartitionView {
             start,
             end,
+            delayed_in_log: delayed,
+            blocked_in_log: behind.saturating_add(supplement.extension.backlog.records()),
+            first_in_log: self.first_in_log(),
+            is_full: !self.shelf.is_empty() && self.free_locks() > 0 && self.room() <= 0,
             finished: (end.since(start) - self.ranges.unfinished()).unsigned_abs(),
             ranges: ranges.collect(),
             counters: self.counters,
             dead_letter_error: self.dead_letter_error.clone(),
-            supplement: self.supplement(),
+            supplement,
             next_blocks: self.schedule.next_blocks(MAX_LISTED),
             blocking_keys: self
                 .order
                 .iter()
-                .flat_map(|it| it.blocking(MAX_LISTED))
+                .flat_map(|it| it.blocking(MAX_LISTED, &self.parked))
                 .collect(),
         }
     }

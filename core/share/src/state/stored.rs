@@ -109,7 +109,8 @@ pub struct StoredRange {
     pub state: DeliveryState,
     /// How many attempts to deliver them have ended.
     pub delivery_count: i16,
-    /// When their back-off or their lock ends, in ms since 1970. It is stored from feature version 3 on.
+    /// When their back-off or their lock ends, in ms since 1970. It is stored from feature version 3 on. Of available records
+    /// without an attempt it is their timestamp: they may not be due yet.
     pub backoff_until_ms: Option<i64>,
 }
 
@@ -124,7 +125,7 @@ pub struct StoredState {
     pub written_epoch: LeaderEpoch,
     /// All offsets below it are finished. `None` until a leader has applied `share.auto.offset.reset`.
     pub start_offset: Option<Offset>,
-    /// How many offsets from the start offset on are finished, or wait for their time.
+    /// How many offsets from the start offset on are finished in the ranges. Those that wait in the log are among them.
     pub finished: i64,
     /// Sorted, without overlaps, and not below the start offset. Offsets outside them are available, with a count of 0.
     pub ranges: Vec<StoredRange>,
@@ -153,7 +154,7 @@ impl StoredState {
         let losses = self.supplement.losses;
         Some(ShareSummary {
             first_unfinished: self.first_unfinished()?,
-            waiting: self.supplement.waiting,
+            waiting: self.supplement.waiting - self.supplement.due(),
             earliest_ms: Some(self.supplement.earliest_ms).filter(|_| self.supplement.waiting > 0),
             given_up: losses.given_up,
             expired: losses.expired,
@@ -163,8 +164,8 @@ impl StoredState {
 
     /// The answer to a summary. It has only the ranges that lead from waiting records to [`Self::first_unfinished`].
     pub(super) fn abridged(&self) -> Self {
-        let first = (self.first_unfinished()).filter(|_| !self.supplement.stretches.is_empty());
-        let leading = self.ranges.iter().take_while(|it| Some(it.end) <= first);
+        let first = (self.first_unfinished()).filter(|_| self.supplement.hides_records());
+        let leading = self.ranges.iter().take_while(|it| Some(it.first) < first);
         Self {
             ranges: leading.copied().collect(),
             supplement: self.supplement.clone(),
@@ -182,6 +183,14 @@ impl StoredState {
             }
             first = range.end;
         }
-        Some(first)
+        let backlog = self.supplement.extension.backlog.span();
+        Some(backlog.map_or(first, |it| it.start.min(first)))
+    }
+
+    /// How many offsets from the start offset on are no lag: they are finished, or their time has not come.
+    #[must_use]
+    pub fn not_lagging(&self) -> i64 {
+        let backlog = self.supplement.extension.backlog.records();
+        (self.finished).saturating_sub_unsigned(backlog.saturating_add(self.supplement.due()))
     }
 }

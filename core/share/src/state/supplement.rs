@@ -4,6 +4,7 @@ use chronik_model::codec::wire::{Reader, WireError, Writer};
 use chronik_model::codec::{Decode, Encode, own};
 use chronik_model::{Offset, fields};
 
+use super::Backlog;
 use super::{GivenUp, Spans};
 use crate::partition::Span;
 
@@ -42,12 +43,15 @@ pub struct Extension {
     pub given_up: GivenUp,
     /// Offsets whose waiting records are to run now, and have not been read for that yet.
     pub early: Spans,
+    /// The records that are due, and wait in the log.
+    pub backlog: Backlog,
 }
 
 fields! { own:
     struct Extension {
         given_up,
         early,
+        backlog,
     }
 }
 
@@ -99,9 +103,23 @@ impl Supplement {
         self.cancelled.retain_mut(|it| shorten(&mut it.span));
         self.extension.given_up.remove(&(end..Offset(i64::MAX)));
         self.extension.early.remove(&(end..Offset(i64::MAX)));
+        self.extension.backlog.keep(&(Offset::ZERO..end));
         if self.stretches.is_empty() {
             (self.waiting, self.earliest_ms) = (0, 0);
         }
+        self.extension.backlog.due = self.due();
+    }
+
+    /// Whether the ranges show records as finished that are not. They must not reach a reader that knows no supplement.
+    #[must_use]
+    pub fn hides_records(&self) -> bool {
+        !self.stretches.is_empty() || self.extension.backlog.span().is_some()
+    }
+
+    /// How many of the waiting records are due, and wait only for room.
+    #[must_use]
+    pub fn due(&self) -> u64 {
+        self.extension.backlog.due.min(self.waiting)
     }
 
     /// Whether only feature version 4 can store it.
@@ -118,6 +136,7 @@ impl Supplement {
         size_of_val(&*self.stretches)
             + size_of_val(&*self.cancelled)
             + size_of_val(self.extension.given_up.spans())
+            + self.extension.backlog.bytes()
     }
 
     pub(super) fn write(&self, out: &mut Writer<'_>) {

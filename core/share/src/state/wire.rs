@@ -194,7 +194,7 @@ impl StateApi {
                 out.i32(state.state_epoch.0);
                 out.i64(start_offset);
                 // A reader that does not know the supplement would take waiting records for finished ones.
-                let has_waiting = !state.supplement.stretches.is_empty();
+                let has_waiting = state.supplement.hides_records();
                 write_ranges(out, if has_waiting { &[] } else { &state.ranges });
             }
             Self::Summary => {

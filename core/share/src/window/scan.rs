@@ -1,11 +1,9 @@
 //! A window shows the timestamps and keys of its records to a [`Scan`].
 
-use std::hash::Hasher;
-
 use chronik_model::Offset;
 use chronik_model::batch::{self, RecordView};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use rustc_hash::FxHasher;
+use twox_hash::XxHash3_64;
 
 use super::{Batch, Window};
 use crate::partition::{KeyHash, Scan, Seen, SharePartition, Span};
@@ -127,8 +125,7 @@ fn unreadable(from: Offset, end: Offset) -> Unpacked {
     }
 }
 
+/// The hashes of parked keys are stored, so it must never change.
 fn hash_of(key: &[u8]) -> KeyHash {
-    let mut hasher = FxHasher::default();
-    hasher.write(key);
-    KeyHash::new(hasher.finish()).unwrap_or(KeyHash::MIN)
+    KeyHash::new(XxHash3_64::oneshot(key)).unwrap_or(KeyHash::MIN)
 }

@@ -106,9 +106,9 @@ impl ShareState {
             backoff_until_ms: None,
             ..*it
         });
-        match self.supplement.stretches.is_empty() {
-            true => ranges.collect(),
-            false => Vec::new(),
+        match self.supplement.hides_records() {
+            true => Vec::new(),
+            false => ranges.collect(),
         }
     }
 
@@ -195,7 +195,8 @@ pub fn set_calls(
     let (mut calls, mut starts, mut parts) = (Vec::new(), Vec::new(), 0);
     for (topic, partition, mut state) in states {
         state.shorten();
-        let own_parts = 1 + state.ranges.len() + state.supplement.cancelled.len();
+        let of_backlog = state.supplement.extension.backlog.bytes() / size_of::<StoredRange>();
+        let own_parts = 1 + state.ranges.len() + state.supplement.cancelled.len() + of_backlog;
         if parts > 0 && parts + own_parts > PARTS_AT_ONCE {
             calls.push(calls::alter_share_offsets(group, &starts));
             (starts, parts) = (Vec::new(), 0);

@@ -178,7 +178,10 @@ impl Logs<'_> {
     fn share_lag(&self, share: &ShareStatus, delay_ms: Option<i64>) -> Option<GroupLag> {
         let position = (share.partition, share.summary.first_unfinished);
         let ahead = self.ahead.get(&position)?;
-        let records = self.records(position, ahead.records.saturating_sub(share.finished));
+        let records = self.records(
+            position,
+            (ahead.records).saturating_add_signed(share.finished.saturating_neg()),
+        );
         let written_ms = ahead.since_ms.filter(|_| records > 0);
         let since_ms = written_ms.map(|it| it.saturating_add(delay_ms.unwrap_or(0)));
         Some(match share.summary.due_since_ms(delay_ms, self.now_ms) {

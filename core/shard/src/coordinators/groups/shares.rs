@@ -202,7 +202,7 @@ impl Coordinators {
                 key: answer.key,
                 number: answer.token,
                 start_offset,
-                finished: state.finished,
+                finished: state.not_lagging(),
                 summary,
                 given_up: state.supplement.extension.given_up.told(),
                 leader_epoch: state.leader_epoch,

@@ -29,8 +29,8 @@ pub struct ShareStatus {
     pub partition: TopicPartition,
     /// The first offset that is unfinished or waiting; `None` until the group has fetched.
     pub start_offset: Option<Offset>,
-    /// Finished and waiting offsets behind the first unfinished one.
-    pub finished: u64,
+    /// By how much the lag is less than the records from the first unfinished one on. Due records before it add to the lag.
+    pub finished: i64,
     /// That offset, and the waiting and lost records.
     pub summary: ShareSummary,
 }
@@ -82,7 +82,7 @@ impl Shard {
                 group_id: Arc::clone(&key.group),
                 partition: key.partition,
                 start_offset: state.start_offset,
-                finished: u64::try_from(state.finished.saturating_sub(leading)).unwrap_or(0),
+                finished: state.not_lagging().saturating_sub(leading),
                 summary,
             }
         });

@@ -14,7 +14,7 @@ use crate::state::Cancelled;
 pub(super) const MAX_BLOCKS: usize = 16_384;
 const MIN_BLOCKS: usize = 64;
 /// About what one block takes in both trees.
-pub(in crate::partition) const BLOCK_BYTES: usize = 96;
+pub(in crate::partition) const BLOCK_BYTES: usize = 112;
 /// Offsets of a block while there are few.
 const MIN_WIDTH: i64 = 16;
 /// The time of a block that has to be counted again. Such a block is always due.
@@ -33,6 +33,8 @@ pub(super) struct Blocks {
     /// The first offsets of the blocks that a pass has yet to read, the next one last.
     due: Vec<Offset>,
     reading: Option<Reading>,
+    /// The block that a count reads: its first offset, the next one to read, and what was found so far.
+    counting: Option<(Offset, Offset, Counted)>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -41,6 +43,15 @@ struct Block {
     waiting: u64,
     /// No waiting record has an earlier timestamp.
     earliest_ms: i64,
+    counted: Counted,
+}
+
+/// What a count has found in a block.
+#[derive(Debug, Clone, Copy)]
+struct Counted {
+    due: u64,
+    /// No other waiting record has an earlier timestamp.
+    next_ms: i64,
 }
 
 /// The block that a pass reads, with what it has found so far.
@@ -94,6 +105,7 @@ impl Blocks {
             end: offset.next(),
             waiting: 1,
             earliest_ms: timestamp_ms,
+            counted: Counted::NOT_YET,
         };
         self.waiting += 1;
         let last = self.by_offset.last_key_value().map(|it| *it.0);
@@ -135,6 +147,7 @@ impl Blocks {
                 end: self.block(first).end,
                 waiting: 0,
                 earliest_ms: i64::MAX,
+                counted: Counted::NOT_YET,
             };
             self.reading = Some(Reading {
                 first,
@@ -158,6 +171,8 @@ impl Blocks {
                 // Another isolation level may show more records than were counted.
                 self.waiting -= block.waiting.min(1);
                 block.waiting -= block.waiting.min(1);
+                block.counted.due = block.counted.due.saturating_sub(1);
+                self.counting.take_if(|it| it.0 == reading.first);
             }
         }
     }
@@ -182,7 +197,48 @@ impl Blocks {
 
     /// The next call of [`Self::unread`] looks for the due blocks anew.
     pub(super) fn forget_pass(&mut self) {
-        (self.due, self.reading) = (Vec::new(), None);
+        (self.due, self.reading, self.counting) = (Vec::new(), None, None);
+    }
+
+    /// The due records that counts have found.
+    pub(super) fn due(&self) -> u64 {
+        self.by_offset.values().map(|it| it.counted.due).sum()
+    }
+
+    /// The counts were for a later time.
+    pub(super) fn forget_counts(&mut self) {
+        for block in self.by_offset.values_mut() {
+            block.counted = Counted::NOT_YET;
+        }
+    }
+
+    /// What a count of the records up to `to_ms` has to read next, if it has come to `from`.
+    pub(super) fn uncounted(&mut self, from: Offset, to_ms: i64) -> Option<Span> {
+        if self.counting.is_none() {
+            let mut rest = self.by_offset.range(from..);
+            let (first, _) =
+                rest.find(|(_, it)| it.counted.next_ms.max(it.earliest_ms) <= to_ms)?;
+            let (due, next_ms) = (0, i64::MAX);
+            self.counting = Some((*first, *first, Counted { due, next_ms }));
+        }
+        let (first, next, _) = self.counting?;
+        Some(next..self.block(first).end)
+    }
+
+    /// Takes the timestamps of the waiting records of what was [uncounted](Self::uncounted), up to `end`. Returns the offset
+    /// from which blocks are left to count.
+    pub(super) fn counted_to(&mut self, end: Offset, times: &[i64], to_ms: i64) -> Offset {
+        let (first, _, mut found) = self.counting.take().expect("it was asked for");
+        found.due += times.iter().filter(|it| **it <= to_ms).count() as u64;
+        let later = times.iter().copied().filter(|it| *it > to_ms);
+        found.next_ms = later.fold(found.next_ms, i64::min);
+        let block = self.by_offset.get_mut(&first).expect("it is read");
+        if end < block.end {
+            self.counting = Some((first, end, found));
+            return first;
+        }
+        block.counted = found;
+        end
     }
 
     /// Has the blocks with an offset of `span` counted again.
@@ -237,6 +293,9 @@ impl Blocks {
         let mut entry = self.by_offset.last_entry().expect("there is a block");
         let (first, last) = (*entry.key(), entry.get_mut());
         (last.end, last.waiting) = (next.end, last.waiting + next.waiting);
+        last.counted.due += next.counted.due;
+        let next_ms = next.counted.next_ms.max(next.earliest_ms);
+        last.counted.next_ms = last.counted.next_ms.min(next_ms);
         if next.earliest_ms < last.earliest_ms {
             self.by_time.remove(&(last.earliest_ms, first));
             self.by_time.insert((next.earliest_ms, first));
@@ -256,14 +315,23 @@ impl Blocks {
     fn remove(&mut self, first: Offset) -> Block {
         let block = self.by_offset.remove(&first).expect("a block begins there");
         self.by_time.remove(&(block.earliest_ms, first));
+        self.counting.take_if(|it| it.0 == first);
         block
     }
+}
+
+impl Counted {
+    const NOT_YET: Self = Self {
+        due: 0,
+        next_ms: i64::MIN,
+    };
 }
 
 impl Block {
     const fn for_recount(self) -> Self {
         Self {
             earliest_ms: RECOUNT_MS,
+            counted: Counted::NOT_YET,
             ..self
         }
     }

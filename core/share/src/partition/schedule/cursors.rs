@@ -22,13 +22,14 @@ impl Cursors {
     }
 
     /// The cursor for new records. It is not ahead of the horizon, or they would come early. Nor is it ahead of the cursors
-    /// before it, or they would pass older records of their keys. `None` if that takes a stretch too many.
-    pub(super) fn for_new(&self, horizon_ms: i64) -> Option<i64> {
+    /// before it, or they would pass older records of their keys. If that takes a stretch too many, it is the last cursor
+    /// provided that records can wait in flight, and else `None`.
+    pub(super) fn for_new(&self, horizon_ms: i64, may_be_ahead: bool) -> Option<i64> {
         let cursors = self.0.iter().map(|it| it.cursor_ms);
         match cursors.clone().next_back() {
             Some(last_ms) if last_ms <= horizon_ms || mutant!(CursorAheadAdmits) => Some(last_ms),
             // The other half is for passes.
-            _ if self.0.len() >= MAX_STRETCHES / 2 => None,
+            last_ms if self.0.len() >= MAX_STRETCHES / 2 => last_ms.filter(|_| may_be_ahead),
             _ => Some(cursors.fold(horizon_ms, i64::min)),
         }
     }

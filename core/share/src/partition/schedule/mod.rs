@@ -11,15 +11,18 @@
 //! ```
 
 mod blocks;
+mod count;
 mod cursors;
 
 use chronik_model::{Offset, mutant};
 
 use super::ranges::hull;
 use super::{Seen, Span, WaitingBlock};
+use crate::state::Frontier;
 use crate::state::{Cancelled, FEW_CANCELLED, MAX_CANCELLED, Supplement};
 pub(super) use blocks::BLOCK_BYTES;
 use blocks::{Blocks, Found, MAX_BLOCKS};
+use count::Count;
 use cursors::Cursors;
 
 /// The waiting and the cancelled records of one share-partition.
@@ -30,6 +33,7 @@ pub(super) struct Schedule {
     blocks: Blocks,
     pass: Option<Pass>,
     rebuild: Option<Rebuild>,
+    count: Count,
     /// Sorted, and without overlaps.
     cancelled: Vec<Cancelled>,
     /// Calls of [`Self::shrink`] since it last looked at all of them.
@@ -79,6 +83,7 @@ impl Schedule {
             blocks: Blocks::default(),
             pass: None,
             rebuild,
+            count: Count::at(stored.due()),
             cancelled: stored.cancelled.clone(),
             unswept: 0,
             most_blocks: MAX_BLOCKS,
@@ -94,7 +99,7 @@ impl Schedule {
             .into_iter()
             .chain(unbuilt.map(|it| it.earliest_ms));
         let lowest_cursor_ms = self.cursors.0.iter().map(|it| it.cursor_ms).min();
-        Supplement {
+        let mut stored = Supplement {
             stretches: self.cursors.0.clone(),
             waiting: self.blocks.waiting() + unbuilt.map_or(0, |it| it.waiting),
             earliest_ms: earliest_ms.min().max(lowest_cursor_ms).unwrap_or(0),
@@ -102,7 +107,15 @@ impl Schedule {
             counts_cancelled: self.blocks.has_recount()
                 || unbuilt.is_some_and(|it| it.counts_cancelled),
             ..Supplement::default()
-        }
+        };
+        stored.extension.backlog.due = self.due().min(stored.waiting);
+        stored
+    }
+
+    /// The records that it has found due so far, of the offsets before `end`.
+    pub(super) fn frontier(&self, end: Offset) -> Frontier {
+        let stretches = self.cursors.0.clone();
+        Frontier { stretches, end }
     }
 
     pub(super) const fn is_empty(&self) -> bool {
@@ -205,6 +218,7 @@ impl Schedule {
             true => Found::Admitted,
             false => Found::Waiting(record.timestamp_ms),
         });
+        self.count.due = self.count.due.saturating_sub(is_due.into());
         is_due
     }
 
@@ -248,8 +262,8 @@ impl Schedule {
     }
 
     /// The cursor with which new records are judged; `None` if they have to wait for the clock.
-    pub(super) fn cursor_for_new(&self, horizon_ms: i64) -> Option<i64> {
-        self.cursors.for_new(horizon_ms)
+    pub(super) fn cursor_for_new(&self, horizon_ms: i64, may_be_ahead: bool) -> Option<i64> {
+        self.cursors.for_new(horizon_ms, may_be_ahead)
     }
 
     /// Takes a new record. Returns whether it is to be delivered now, and neither waits nor is cancelled.
