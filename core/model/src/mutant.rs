@@ -363,6 +363,7 @@ mod chosen {
         CancelNotStored: "cancelled offsets stay in the leader's memory",
         KeyGoesOnBeforeConfirm: "the next record of a key is lent before the finish of the last is durable",
         StartChosenAtFirstFetch: "a new share group begins where each partition ends at its first fetch",
+        LineageNotStored: "the state of a share group does not say which leader epochs its log had",
         LocksNotStored: "with order by key, a new leader lends records that members of the last still hold",
         SoonRecordLent: "with order by key, a job is lent as soon as it joins its key, seconds before it is due",
         BlockedRecordLent: "with order by key, a record is lent although an earlier one of its key is unfinished",

@@ -54,7 +54,7 @@ impl Form<'_> {
             Self::Field("deleted producers") | Self::Key("chronik.coordinator.skip.until.ms") => FOUR,
             Self::Field("group topics") => FOUR,
             Self::Field("offset gap" | "share states") => FOUR,
-            Self::Field("share extension") | Self::Tag(78, 10_001) => FOUR,
+            Self::Field("share extension") | Self::Tag(78, 10_001) | Self::Tag(85, 10_003) => FOUR,
             Self::Request(10_018, 0) => FOUR,
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
             Self::Record(24, 1) | Self::Field("unreached") => FOUR,

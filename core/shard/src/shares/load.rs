@@ -144,11 +144,14 @@ impl Shares {
             if mutant!(ShareCutAtHighWatermark) {
                 machine.cut(replica.high_watermark());
             } else if is_from_another && !mutant!(ShareStateNotCut) {
-                cut(key, slot, stored.written_epoch, &mut machine, cx);
+                machine.cut(shared_end(key, slot, stored, cx));
             }
         }
-        // Below level 4 a reset or a restore names no epoch, and the first acknowledgement may be far off.
-        if stored.written_epoch == LeaderEpoch::NONE && !mutant!(ResetStaysWithoutEpoch) {
+        // A reset or a restore names no lineage, and below level 4 no epoch. The first acknowledgement may be far off.
+        let lacks_lineage = stored.lineage.is_empty() && cx.replicas.view().has_share_extensions();
+        if (stored.written_epoch == LeaderEpoch::NONE || lacks_lineage)
+            && !mutant!(ResetStaysWithoutEpoch)
+        {
             machine.store_epoch(cx.replicas.held_log(slot).log_end);
         }
         // Where no end is stored, a back-off that began at this leader ends when the state is dropped. Else members that stay
@@ -235,30 +238,39 @@ impl Hosted {
     }
 }
 
-/// Forgets the offsets whose records the log has given up since leader epoch `written`.
-fn cut(
+/// Up to where the log has the records that a state of an earlier leader is about. In doubt, records are delivered again.
+fn shared_end(
     key: &ShareKey,
     slot: LogSlot,
-    written: LeaderEpoch,
-    machine: &mut SharePartition,
+    stored: &StoredState,
     cx: &mut ShareContext<'_>,
-) {
+) -> Offset {
     let (image, log) = (&cx.replicas.view().image, cx.replicas.held_log(slot));
-    let (found, end) = epoch_end(log, written);
+    let (found, end) = epoch_end(log, stored.written_epoch);
     // Batches from a mirror's source or a bucket bring their own epochs. Only the controller's order shows such a cut.
     let topic = image.topic(key.partition.topic_id);
-    let ordered = topic.and_then(|it| it.cut_after(key.partition.partition, written));
-    machine.cut(ordered.map_or(end, |it| it.end.min(end)));
+    let ordered = topic.and_then(|it| it.cut_after(key.partition.partition, stored.written_epoch));
+    let end = ordered.map_or(end, |it| it.end.min(end));
     // A batch of that epoch proves that the writer had this log. Without one, the logs may part earlier than `end`.
-    let cause = image.partition(key.partition).map(|it| it.cause);
-    let has_followers = cx.replicas.led(slot).replica.has_followers();
-    if found < written && cause == Some(Cause::Unclean) && has_followers {
-        let (group, name, end) = (&key.group, &log.directory, machine.view(cx.now.mono).end.0);
-        cx.out.warnings.push(format!(
-            "{name}: share group {group:?} may skip records below offset {end}, if the unclean election has brought back \
-             records that were lost before. To deliver them, reset the group's offsets"
-        ));
+    if found == stored.written_epoch {
+        return end;
     }
+    let shared = stored.lineage.shared_end(|epoch| {
+        let (found, end) = log.epochs.end_of(epoch, log.log_end)?;
+        (found == epoch).then_some(end)
+    });
+    let cause = image.partition(key.partition).map(|it| it.cause);
+    let is_unclean = cause == Some(Cause::Unclean) && cx.replicas.led(slot).replica.has_followers();
+    if shared.is_err() && is_unclean {
+        cx.out.warnings.push(format!(
+            "{}: share group {:?} gets all records from offset {} again, as the unclean election may have brought back \
+             records that it has not seen",
+            log.directory, key.group, log.log_start.0
+        ));
+        return end.min(log.log_start);
+    }
+    let (Ok(shared) | Err(shared)) = shared;
+    end.min(shared)
 }
 
 fn loaded(now: Mono, machine: SharePartition, state_epoch: StateEpoch, opens_with: u64) -> Phase {

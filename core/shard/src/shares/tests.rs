@@ -3,6 +3,7 @@
 mod bench;
 mod dead_letters;
 mod jobs;
+mod locks;
 mod reading;
 mod replaced;
 
@@ -40,6 +41,7 @@ impl Bench {
             start_offset: Offset(start),
             ranges: Vec::new(),
             whole: false,
+            lineage: Default::default(),
             supplement: Default::default(),
         }));
     }

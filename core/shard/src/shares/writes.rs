@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use chronik_messages::{ShareMember, ShareReply, Ticket};
 use chronik_model::{ErrorCode, Mono, TopicPartition, mutant};
 use chronik_share::partition::ShareAcks;
-use chronik_share::state::{Extension, ShareKey, StateOp};
+use chronik_share::state::{Extension, Lineage, ShareKey, StateOp};
 
 use super::{Hosted, Shares, key_of};
 use crate::ShardOutputs;
@@ -132,15 +132,16 @@ impl Shares {
                 continue;
             };
             let slot = cx.replicas.led_slot(key.partition);
-            let led = cx
-                .replicas
-                .led(slot.expect("a share-partition goes with its leader"));
+            let slot = slot.expect("a share-partition goes with its leader");
+            let led = cx.replicas.led(slot);
             let mut write =
                 (loaded.machine).write(cx.now, loaded.state_epoch, led.replica.leader_epoch());
             if !cx.replicas.view().has_share_supplements() {
                 write.keep_to_kafkas_fields();
             } else if !cx.replicas.view().has_share_extensions() {
                 write.supplement.extension = Extension::default();
+            } else if !mutant!(LineageNotStored) {
+                write.lineage = Lineage::of(cx.replicas.held_log(slot).epochs.pairs().rev());
             }
             loaded.sent = loaded.machine.last_change();
             cx.state_calls

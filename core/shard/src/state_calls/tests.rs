@@ -61,6 +61,7 @@ impl Bench {
             start_offset: Offset(5),
             ranges: Vec::new(),
             whole: false,
+            lineage: Default::default(),
             supplement: Default::default(),
         });
         let calls = &mut self.shard.state_calls;

@@ -10,7 +10,9 @@ use super::ranges::{Range, State};
 use super::schedule::Schedule;
 use super::verdict::longest_backoff_ms;
 use super::{DeadCause, RangeState, SharePartition};
-use crate::state::{DeliveryState, Losses, StateEpoch, StateWrite, StoredRange, Supplement};
+use crate::state::{
+    DeliveryState, Lineage, Losses, StateEpoch, StateWrite, StoredRange, Supplement,
+};
 
 /// Both clocks are rounded, and neither a back-off nor a lock may end early.
 const ROUNDING_MS: i64 = 2;
@@ -139,6 +141,7 @@ impl SharePartition {
         StateWrite {
             state_epoch,
             leader_epoch,
+            lineage: Lineage::default(),
             start_offset: self.ranges.start(),
             ranges: ranges.filter(|it| needs_plain || !is_plain(it)).collect(),
             whole,

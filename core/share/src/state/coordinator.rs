@@ -273,7 +273,7 @@ impl Entry {
         self.change_ranges(&update.state.ranges, update.state.start_offset)?;
         let state = &mut self.value.state;
         state.leader_epoch = update.state.leader_epoch;
-        state.written_epoch = update.state.written_epoch;
+        (state.written_epoch, state.lineage) = (update.state.written_epoch, update.state.lineage);
         let old = std::mem::replace(&mut state.supplement, update.state.supplement);
         if old.has_many_cancelled() {
             state.supplement.cancelled = old.cancelled;
@@ -356,7 +356,7 @@ impl Entry {
             state.supplement.losses.at_ms = if has_risen { log.wall_ms } else { old.at_ms };
         }
         (state.leader_epoch, self.value.sequence) = known.max((write.leader_epoch, sequence));
-        state.written_epoch = write.leader_epoch;
+        (state.written_epoch, state.lineage) = (write.leader_epoch, write.lineage);
         if write.whole || needs_snapshot || has_new_lots {
             self.snapshot(log);
         } else {

@@ -3,6 +3,7 @@
 mod backlog;
 mod coordinator;
 mod given_up;
+mod lineage;
 mod lot;
 mod ranges;
 mod record;
@@ -17,6 +18,7 @@ mod wire;
 pub use backlog::{Backlog, Frontier, ParkedKey, Part};
 pub use coordinator::StateCoordinator;
 pub use given_up::{GivenUp, MAX_GIVEN_UP};
+pub use lineage::Lineage;
 pub use lot::{Lot, MAX_LOT};
 pub use ranges::{decode_progress, encode_progress};
 pub use request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};

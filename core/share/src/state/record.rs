@@ -7,9 +7,9 @@ use chronik_coordinator::Record;
 use chronik_model::codec::wire::{Reader, WireError, Writer};
 use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
-use super::Supplement;
 use super::ranges::{read_ranges, write_ranges};
 use super::stored::{ShareKey, StateEpoch, StoredRange, StoredState};
+use super::{Lineage, Supplement};
 
 /// The version of both values.
 const SHARE_STATE_VERSION: i16 = 0;
@@ -19,6 +19,8 @@ const FINISHED_TAG: u32 = 0;
 const ORDER_TAG: u32 = 10_000;
 /// Our tagged field with a supplement that is not empty.
 const SUPPLEMENT_TAG: u32 = 10_001;
+/// Our tagged field with a lineage that is not empty.
+const LINEAGE_TAG: u32 = 10_003;
 
 /// The type of a record, with which its key begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,7 +81,8 @@ pub(super) fn encode(
     }
     write_ranges(&mut out, ranges);
     let has_supplement = !state.supplement.is_empty();
-    out.tag_count(2 + u32::from(has_supplement));
+    let has_lineage = !state.lineage.is_empty();
+    out.tag_count(2 + u32::from(has_supplement) + u32::from(has_lineage));
     out.tag(FINISHED_TAG, |out| {
         out.i32(i32::try_from(state.finished).unwrap_or(i32::MAX))
     });
@@ -95,6 +98,9 @@ pub(super) fn encode(
                 false => supplement.write_with(&[], out),
             }
         });
+    }
+    if has_lineage {
+        out.tag(LINEAGE_TAG, |out| state.lineage.write(out));
     }
     Record {
         key: key_bytes(kind, key),
@@ -153,6 +159,8 @@ fn read_value(kind: RecordType, it: &mut Reader<'_>) -> Result<Option<Value>, Wi
             (state.written_epoch, sequence) = (LeaderEpoch(it.i32()?), it.i64()?);
         } else if tag == SUPPLEMENT_TAG {
             supplement = Supplement::read(&mut it)?;
+        } else if tag == LINEAGE_TAG {
+            state.lineage = Lineage::read(&mut it)?;
         }
         Ok(())
     })?;

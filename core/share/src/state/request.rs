@@ -2,8 +2,8 @@
 
 use chronik_model::{ErrorCode, LeaderEpoch, Offset};
 
-use super::Supplement;
 use super::stored::{ShareKey, StateEpoch, StoredRange, StoredState};
+use super::{Lineage, Supplement};
 
 /// One operation on one share-partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,6 +56,8 @@ pub struct StateWrite {
     pub state_epoch: StateEpoch,
     /// That of the writer.
     pub leader_epoch: LeaderEpoch,
+    /// That of the writer's log.
+    pub lineage: Lineage,
     /// The start offset. It never moves back, except where the write is `whole`.
     pub start_offset: Offset,
     /// All changes that are not confirmed yet. They replace what is stored for their offsets.

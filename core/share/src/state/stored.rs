@@ -8,7 +8,7 @@ use chronik_model::{
     LeaderEpoch, Offset, PartitionIndex, ShareSummary, TopicId, TopicPartition, ids,
 };
 
-use super::Supplement;
+use super::{Lineage, Supplement};
 
 /// A share-partition: one partition as one share group sees it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -123,6 +123,8 @@ pub struct StoredState {
     pub leader_epoch: LeaderEpoch,
     /// The leader epoch of the last write; `NONE` if no leader has written in this state epoch.
     pub written_epoch: LeaderEpoch,
+    /// That of the last write.
+    pub lineage: Lineage,
     /// All offsets below it are finished. `None` until a leader has applied `share.auto.offset.reset`.
     pub start_offset: Option<Offset>,
     /// How many offsets from the start offset on are finished in the ranges. Those that wait in the log are among them.
@@ -141,6 +143,7 @@ impl StoredState {
             state_epoch: StateEpoch(0),
             leader_epoch: LeaderEpoch(0),
             written_epoch: LeaderEpoch::NONE,
+            lineage: Lineage::default(),
             start_offset: None,
             finished: 0,
             ranges: Vec::new(),

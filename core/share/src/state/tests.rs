@@ -84,6 +84,7 @@ fn changes(leader_epoch: i32, start: i64, ranges: &[StoredRange]) -> StateWrite 
         start_offset: Offset(start),
         ranges: ranges.to_vec(),
         whole: false,
+        lineage: Default::default(),
         supplement: Supplement::default(),
     }
 }

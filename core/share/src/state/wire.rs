@@ -1,7 +1,7 @@
 //! The bodies of Kafka's five APIs for the state of share groups (83 to 87), as requests and as responses.
 //!
 //! All have one shape: a list of topics, each with a list of partitions. What Kafka has no field for is in the tagged fields
-//! 10000 to 10002 of a partition.
+//! 10000 to 10003 of a partition.
 
 use std::sync::Arc;
 
@@ -9,11 +9,11 @@ use bytes::{Bytes, BytesMut};
 use chronik_model::codec::wire::{Reader, WireError, Writer};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
-use super::Supplement;
 use super::ranges::{count_finished, read_progress, read_ranges, write_progress, write_ranges};
 use super::record::offset_or_none;
 use super::request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};
 use super::stored::{ShareKey, StateEpoch, StoredState};
+use super::{Lineage, Supplement};
 
 const OWN_TAG: u32 = 10_000;
 /// Of a write, and of the answer to a read or a summary: a supplement that is not empty. An answer has ranges before it.
@@ -22,6 +22,8 @@ pub const SUPPLEMENT_TAG: u32 = 10_001;
 const FINISHED_TAG: u32 = 10_002;
 /// Of an initialization: the leader epoch of the partition.
 const EPOCH_TAG: u32 = 10_002;
+/// Of a write, and of the answer to a numbered read: a lineage that is not empty.
+const LINEAGE_TAG: u32 = 10_003;
 /// Most topics and partitions of one message together. Each takes much more memory than it needs bytes on the wire.
 const MAX_ENTRIES: usize = 50_000;
 
@@ -101,6 +103,7 @@ impl StateApi {
                 OWN_TAG => read_own_tag(&mut it, &mut op, &mut sequence),
                 SUPPLEMENT_TAG => read_supplement(&mut it, &mut op),
                 EPOCH_TAG => read_epoch(&mut it, &mut op),
+                LINEAGE_TAG => read_lineage(&mut it, &mut op),
                 _ => Ok(()),
             })?;
             let group = Arc::clone(&group);
@@ -135,6 +138,7 @@ impl StateApi {
                 StateOp::Write(StateWrite {
                     state_epoch,
                     leader_epoch,
+                    lineage: Lineage::default(),
                     start_offset,
                     ranges,
                     whole: false,
@@ -210,7 +214,9 @@ impl StateApi {
         let has_epochs = self == Self::Read && is_numbered;
         let has_supplement = !state.supplement.is_empty();
         let has_count = self == Self::Summary && i32::try_from(state.finished).is_err();
-        out.tag_count(u32::from(has_epochs) + u32::from(has_supplement) + u32::from(has_count));
+        let has_lineage = has_epochs && !state.lineage.is_empty();
+        let tags = [has_epochs, has_supplement, has_count, has_lineage];
+        out.tag_count(tags.into_iter().map(u32::from).sum());
         if has_epochs {
             out.tag(OWN_TAG, |out| {
                 out.i32(state.leader_epoch.0);
@@ -224,6 +230,9 @@ impl StateApi {
         }
         if has_count {
             out.tag(FINISHED_TAG, |out| out.i64(state.finished));
+        }
+        if has_lineage {
+            out.tag(LINEAGE_TAG, |out| state.lineage.write(out));
         }
     }
 
@@ -263,6 +272,7 @@ impl StateApi {
                     state.written_epoch = LeaderEpoch(it.i32()?);
                 }
                 SUPPLEMENT_TAG => progress = read_progress(&mut it)?,
+                LINEAGE_TAG => state.lineage = Lineage::read(&mut it)?,
                 FINISHED_TAG => state.finished = it.i64()?.max(0),
                 _ => {}
             }
@@ -329,13 +339,17 @@ fn write_op(request: &StateRequest, out: &mut Writer<'_>) {
             out.i32(-1);
             write_ranges(out, &write.ranges);
             let has_supplement = !write.supplement.is_empty();
-            out.tag_count(1 + u32::from(has_supplement));
+            let has_lineage = !write.lineage.is_empty();
+            out.tag_count(1 + u32::from(has_supplement) + u32::from(has_lineage));
             out.tag(OWN_TAG, |out| {
                 out.i64(request.sequence);
                 out.i8(write.whole.into());
             });
             if has_supplement {
                 out.tag(SUPPLEMENT_TAG, |out| write.supplement.write(out));
+            }
+            if has_lineage {
+                out.tag(LINEAGE_TAG, |out| write.lineage.write(out));
             }
         }
         StateOp::Delete { state_epoch } => write_own_tag(out, |out| out.i32(state_epoch.0)),
@@ -374,6 +388,13 @@ fn read_own_tag(
 fn read_epoch(it: &mut Reader<'_>, op: &mut Option<StateOp>) -> Result<(), WireError> {
     if let Some(StateOp::Initialize { written_epoch, .. }) = op {
         *written_epoch = LeaderEpoch(it.i32()?).max(LeaderEpoch::NONE);
+    }
+    Ok(())
+}
+
+fn read_lineage(it: &mut Reader<'_>, op: &mut Option<StateOp>) -> Result<(), WireError> {
+    if let Some(StateOp::Write(write)) = op {
+        write.lineage = Lineage::read(it)?;
     }
     Ok(())
 }

@@ -92,7 +92,9 @@ impl EpochHistory {
     }
 
     /// Epochs and first offsets, oldest first.
-    pub fn pairs(&self) -> impl ExactSizeIterator<Item = (LeaderEpoch, Offset)> + '_ {
+    pub fn pairs(
+        &self,
+    ) -> impl DoubleEndedIterator<Item = (LeaderEpoch, Offset)> + ExactSizeIterator + '_ {
         self.starts.iter().copied()
     }
 

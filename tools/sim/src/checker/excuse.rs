@@ -78,8 +78,10 @@ excuses! {
         "A share group finishes the records that a leader's log start has passed, and passes over their acknowledgements. With a delay and without `retention.ms`, retention may pass no unfinished one.",
     ResetOffsets "reset-offsets":
         "A share group delivers records again from the offset to which it was reset, and after its offsets were deleted. A change without a clear answer may be made at any later time.",
+    DeliveredInDoubt "delivered-in-doubt":
+        "After an unclean election, a share group gets finished records again if its state does not show that the new log has the same.",
     ClockAhead "clock-ahead":
-        "The end of a back-off is stored as a time of day. It comes early by as much as a leader's clock is ahead of the one that stored it.",
+        "The end of a back-off, and with order by key that of a lock, is stored as a time of day. It comes early by as much as a leader's clock is ahead of the one that stored it.",
     UnseenAttempts "unseen-attempts":
         "Each ShareFetch whose answer was lost may have used up one attempt of a record. A redrive still has to find that record.",
     LaggingMetadata "lagging-metadata":

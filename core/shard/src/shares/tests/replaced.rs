@@ -7,7 +7,7 @@ use chronik_model::batch::{BatchBuilder, BatchSpec};
 use chronik_model::mirror::{DocumentChange, MirrorChange, TopicChange};
 use chronik_model::{LeaderEpoch, Offset, TopicId};
 use chronik_protocol::own::mirror::Append;
-use chronik_share::state::{StateEpoch, StateOp, StateWrite};
+use chronik_share::state::{Lineage, StateEpoch, StateOp, StateWrite};
 
 use super::{ACCEPT, Bench, OK};
 
@@ -107,10 +107,10 @@ chronik_model::killed_by!(
     a_group_that_has_only_fetched_since_its_reset_gets_the_records_behind_a_cut
 );
 
-/// Node 1 writes six records alone. Node 2 leads without them, and then node 1 again.
+/// Node 1 writes six records alone. Node 2 leads with some of them and others of its own, and then node 1 again.
 #[test]
-fn a_leader_warns_if_an_unclean_election_may_have_brought_other_records_back() {
-    for has_other_written in [false, true] {
+fn a_group_gets_the_records_that_an_unclean_election_brings_back() {
+    for (shared, first) in [(Some(3), 3), (Some(0), 0), (None, 0)] {
         let mut bench = Bench::without_state(&[1, 2]);
         bench.initialize(1, Some(0));
         bench.produce(6);
@@ -122,16 +122,26 @@ fn a_leader_warns_if_an_unclean_election_may_have_brought_other_records_back() {
         bench.lead_anew();
         let state = bench.cluster.view.image.partition(bench.partition);
         assert_eq!(state.unwrap().cause, Cause::Unclean);
+        let epochs = shared.map(|it| [(other, Offset(it)), (own, Offset::ZERO)]);
         bench.ask_state(StateOp::Write(StateWrite {
             state_epoch: StateEpoch(1),
-            leader_epoch: if has_other_written { other } else { own },
+            leader_epoch: other,
+            lineage: Lineage::of(epochs.into_iter().flatten()),
             start_offset: Offset(4),
             ranges: Vec::new(),
             whole: false,
             supplement: Default::default(),
         }));
-        assert_eq!(bench.take("a", 9), [(4, 5, 1)]);
-        let is_told = |it: &String| it.contains("may skip records below offset 4");
-        assert_eq!(bench.warnings.iter().any(is_told), has_other_written);
+        assert_eq!(bench.take("a", 9), [(first, 5, 1)]);
+        let is_told = |it: &String| it.contains("gets all records from offset 0 again");
+        assert_eq!(bench.warnings.iter().any(is_told), shared.is_none());
+        let stored = bench.stored().lineage;
+        let end_of = |epoch| (epoch == own).then_some(Offset(6));
+        assert_eq!(stored.shared_end(end_of), Ok(Offset(6)));
     }
 }
+
+chronik_model::killed_by!(
+    LineageNotStored,
+    a_group_gets_the_records_that_an_unclean_election_brings_back
+);

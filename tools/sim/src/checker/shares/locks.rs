@@ -1,7 +1,7 @@
 //! Who may be given a record, with which count, and who may acknowledge it.
 //!
 //! Locks and unconfirmed counts live in a leader's memory. They bind only in a *steady* time, in which the partition has had one
-//! leader, and that leader has not had to read its state again.
+//! leader, and that leader has not had to read its state again. Only order by key stores locks.
 //!
 //! A member that has lost an answer may hold records that it has never seen, so the rules about
 //! holders do not apply to it.
@@ -420,11 +420,15 @@ impl Delivery {
     }
 }
 
-/// Whether a change of offsets may have undone what was asked for this offset at this time.
+/// Whether a change of offsets or an unclean election may have undone what was asked for this offset at this time.
 fn is_undone(scene: &Scene<'_>, offset: i64, sent: Mono) -> bool {
     let undoes =
         |it: &Change| it.ended >= sent && it.reset.to.is_none_or(|(_, start)| start <= offset);
     (scene.excuses).grant(Excuse::ResetOffsets, scene.changes.iter().any(undoes))
+        || (scene.excuses).grant(
+            Excuse::DeliveredInDoubt,
+            scene.may_be_unclean && scene.changed > sent,
+        )
 }
 
 /// A broker's clock may be a little fast, and a stored time is rounded.

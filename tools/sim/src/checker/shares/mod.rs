@@ -65,6 +65,9 @@ struct Scene<'a> {
     healed: Mono,
     /// Whether an offset keeps its record for ever.
     is_durable: bool,
+    /// Whether any replica may be elected.
+    may_be_unclean: bool,
+    is_cluster: bool,
     is_compacted: bool,
     excuses: &'a Excuses,
 }
@@ -80,6 +83,7 @@ struct Context {
     changes: Vec<Change>,
     /// When the only broker last died.
     died: Mono,
+    is_cluster: bool,
     calm_from: Mono,
     healed: Option<Mono>,
     topics: BTreeMap<TopicId, (String, Safety)>,
@@ -106,6 +110,8 @@ impl Context {
             calm_from: self.calm_from,
             healed: (self.healed.filter(|_| self.calm_from < Mono::MAX)).unwrap_or(Mono::MAX),
             is_durable: topic.is_none_or(|it| it.1 == Safety::Durable),
+            is_cluster: self.is_cluster,
+            may_be_unclean: topic.is_some_and(|it| it.1 == Safety::Unclean),
             is_compacted: self.compacted.contains(&place.topic),
             excuses: &self.excuses,
         })
@@ -198,6 +204,7 @@ impl Shares {
 
     pub(super) fn happened(&mut self, at: Mono, happening: &Happening, is_alone: bool) {
         let context = &mut self.context;
+        context.is_cluster = !is_alone;
         let mut until = at;
         if let Happening::Fault(fault) = happening {
             until.0 = at.0.saturating_add(fault.lasts_ns);
@@ -233,6 +240,12 @@ impl Shares {
             self.context
                 .compacted
                 .extend(is_compacted.then_some(*topic));
+        }
+        if let Fact::Sent { values, .. } = fact {
+            // No share fact has a later time than the present one.
+            for value in values {
+                self.outcome.sent.entry(*value).or_insert(self.context.now);
+            }
         }
         self.outcome.overhear(fact);
     }

@@ -1,6 +1,7 @@
 //! Order by key: no two records of a key are held at once, and none is delivered after a later one.
 //!
-//! A key goes on only when the finish of its record is durable, so the order also binds later leaders.
+//! A key goes on only when the finish of its record is durable, so the order also binds later leaders. So do its locks, from level
+//! 4 on, however the leader has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -39,7 +40,9 @@ impl Queue {
         let from = scene.sight.timeline.ordered_from(scene.group.number);
         if new.bound > from {
             let last = self.last_of_key(key);
-            if let Some(old) = last.filter(|it| it.bound > from && it.lent.offset != offset) {
+            // One leader's attempts at one record have rules of their own.
+            let is_other = |it: &Delivery| it.lent.offset != offset || it.bound <= scene.changed;
+            if let Some(old) = last.filter(|it| it.bound > from && is_other(it)) {
                 suspicions.extend(self.check_overlap(scene, old, new)?);
             }
             let later = self.keys.offsets.range((key, offset + 1)..=(key, i64::MAX));
@@ -68,10 +71,16 @@ impl Queue {
         if (old.holder, old.at) == (new.holder, new.at) {
             return Err((Rule::KeyOverlap, what()));
         }
-        let overlaps =
-            old.bound > self.steady_from(scene) && old.at < new.bound && old.is_locked(new.at);
-        let is_wrong =
-            overlaps && !(scene.excuses).grant(Excuse::PassedByLogStart, held < scene.sight.start);
+        let (is_steady, timeline) = (old.bound > self.steady_from(scene), &scene.sight.timeline);
+        let is_stored =
+            scene.is_durable && old.bound > self.settled(scene) && timeline.stores_locks(old.bound);
+        let overlaps = (is_steady || is_stored) && old.at < new.bound && old.is_locked(new.at);
+        let is_ahead =
+            || !old.is_locked(new.at.plus_ms(timeline.spread_ms(old.bound) + ROUNDING_MS));
+        let is_wrong = overlaps
+            && !(scene.excuses).grant(Excuse::PassedByLogStart, held < scene.sight.start)
+            && !(scene.excuses).grant(Excuse::Superseded, scene.is_compacted && !is_steady)
+            && !(scene.excuses).grant(Excuse::ClockAhead, !is_steady && is_ahead());
         Ok(is_wrong.then(|| (old.holder, Rule::KeyOverlap, what())))
     }
 
@@ -113,3 +122,5 @@ impl Queue {
 
 /// A record is compared with so many of the next ones of its key.
 const MOST_COMPARED: usize = 16;
+/// A stored time may be so much too early.
+const ROUNDING_MS: i64 = 4;

@@ -28,6 +28,8 @@ pub(super) struct Outcome {
     pub(super) broken: Option<(Rule, String)>,
     /// The topics with retention, of which nobody has asked to delete records.
     retained: Vec<TopicId>,
+    /// No record was sent before this time.
+    pub(super) sent: FxHashMap<Value, Mono>,
     scans: BTreeMap<Place, Log>,
     /// What transactions have written. After the scan, only what they have committed.
     written: BTreeMap<Part, (Log, bool)>,
@@ -147,7 +149,7 @@ impl Shares {
         let floor = if self.is_added(scene.group.number, place) {
             0
         } else {
-            audit.floor()
+            audit.floor().min(self.first_after_joining(scene, log))
         };
         for (&offset, &value) in log.range(floor.min(end)..end) {
             let Err(broken) = audit.check_record(offset, value) else {
@@ -161,6 +163,27 @@ impl Shares {
             }
         }
         Ok(())
+    }
+
+    /// The first record that was sent after the group's first delivery of any partition, if nobody has changed its offsets.
+    fn first_after_joining(&self, scene: &Scene<'_>, log: &Log) -> i64 {
+        let group = scene.group.number;
+        let is_reset = self
+            .context
+            .changes
+            .iter()
+            .any(|it| it.reset.group == group);
+        let queues = self.queues.iter().filter(|(key, _)| key.0 == group);
+        let records = queues.flat_map(|(_, queue)| queue.records.values());
+        let joined = records
+            .filter_map(|it| Some(it.deliveries.first()?.at))
+            .min();
+        let Some(joined) = joined.filter(|_| scene.is_durable && !is_reset) else {
+            return i64::MAX;
+        };
+        let is_later = |value| self.outcome.sent.get(value).is_some_and(|at| *at >= joined);
+        let first = log.iter().find(|(_, value)| is_later(*value));
+        first.map_or(i64::MAX, |(offset, _)| *offset)
     }
 
     /// Whether the group had read the topic before this partition was there, and nobody has changed its offsets.

@@ -44,6 +44,8 @@ pub(super) struct Metadata {
     groups: Vec<(u16, JobSettings)>,
     /// Whether its level stores the end of a back-off.
     stores_backoff: bool,
+    /// The same for the end of a lock, with order by key.
+    stores_locks: bool,
 }
 
 /// The steps of all leaders of one partition, oldest first.
@@ -75,6 +77,7 @@ impl Metadata {
         Self {
             groups: groups.map(settings).collect(),
             stores_backoff: view.image.level() >= Level::THREE,
+            stores_locks: view.has_share_extensions(),
         }
     }
 
@@ -83,6 +86,7 @@ impl Metadata {
         Self {
             groups: vec![(group, settings)],
             stores_backoff: true,
+            stores_locks: true,
         }
     }
 }
@@ -139,6 +143,11 @@ impl Timeline {
     /// Whether every leader from this time on has stored the ends of back-offs.
     pub(super) fn stores_backoff(&self, from: Mono) -> bool {
         self.since(from).all(|it| it.metadata.stores_backoff)
+    }
+
+    /// The same for the ends of locks.
+    pub(super) fn stores_locks(&self, from: Mono) -> bool {
+        self.since(from).all(|it| it.metadata.stores_locks)
     }
 
     /// How far the clocks from this time on have been apart, in ms.

@@ -117,6 +117,20 @@ impl Queue {
             1 => self.new_since(scene, acquired, lent)?,
             _ => self.rested_since(scene, lent)?,
         };
+        // A last attempt waits for a fetch that is alone.
+        if lent.count > 1 && lent.count == scene.group.delivery_limit && scene.is_cluster {
+            return None;
+        }
+        if scene.group.jobs.is_ordered && scene.changed > Mono(0) {
+            // A new leader waits for the locks of the last.
+            since = since.max(
+                self.waits
+                    .asked
+                    .0
+                    .max(scene.changed)
+                    .plus_ms(scene.group.lock_ms),
+            );
+        }
         if let Some((_, ended)) = self.lost.last() {
             // Records that nobody saw take locks, and hold their keys.
             since = since.max(ended.plus_ms(scene.group.lock_ms + 2 * scene.group.backoff_ms));

@@ -164,3 +164,17 @@ fn short_fetches_get_a_job_that_is_due_after_the_faults() {
         assert_eq!(story.fetch(1, &[(0, 1)]).broken, expected);
     }
 }
+
+#[test]
+fn the_lock_of_a_key_binds_the_next_leader() {
+    let held = |ms, leap_ms, offset| {
+        let mut story = ordered();
+        story.fetch(1, &[(0, 1)]).crash().wait(ms).leap(leap_ms);
+        story.fetch(2, &[(offset, 1)]).fetch(1, &[]).broken
+    };
+    assert_eq!(held(100, 0, 0), Some(Rule::KeyOverlap));
+    assert_eq!(held(100, 0, 2), Some(Rule::KeyOverlap));
+    assert_eq!(held(100, 0, 1), None);
+    assert_eq!(held(2_000, 0, 0), None);
+    assert_eq!(held(100, 2_000, 0), None);
+}
