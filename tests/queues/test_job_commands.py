@@ -151,9 +151,9 @@ def test_lost_records_are_shown_with_their_group_after_a_restart(one_node: Clust
     queue = Queue(one_node.bootstrap, topic, settings={"share.delivery.count.limit": 2})
     queue.produce(5)
     member = Member(queue)
-    for attempt in (1, 2):
-        assert member.take(3) == [(0, 2, attempt)]
-        assert member.acknowledge((0, 2, RELEASE)) == 0
+    for first, last, attempt in [(0, 2, 1), (0, 0, 2), (1, 1, 2), (2, 2, 2)]:
+        assert member.take(3) == [(first, last, attempt)]
+        assert member.acknowledge((first, last, RELEASE)) == 0
     partitions = [{"partitionIndex": 0, "offset": 5}]
     queue.ask("DeleteRecords", topics=[{"name": topic, "partitions": partitions}], timeoutMs=30_000)
     queue.produce(1)

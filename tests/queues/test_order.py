@@ -1,5 +1,7 @@
 """With order by key, a record is lent only when all earlier ones of its key are finished."""
 
+import time
+
 import pytest
 
 from queues.jobs import DELAY, HOUR_MS, ORDER, backoff, finish, get, jobs, keyed, wait_stored
@@ -7,10 +9,12 @@ from queues.sharing import ACCEPT, REJECT, RELEASE, Member, Queue, acquired, kil
 from queues.test_dead_letters import AGREES, headers, read, with_dead_letters
 from support.batches import now_ms
 from support.clusters import Cluster
+from support.deadline import PATIENCE_S, wait_until
 
 pytestmark = pytest.mark.chronik_only
 
 BY_KEY: dict[str, object] = {ORDER: "key"}
+LOCK = "share.record.lock.duration.ms"
 
 
 @pytest.mark.parametrize("size", [10, 700_000], ids=["small", "above-4-MiB"])
@@ -31,7 +35,7 @@ def test_each_key_has_one_job_out_and_records_without_a_key_have_no_order(
 
 
 def test_after_a_kill_a_successor_still_waits_for_a_job_in_its_back_off(servers: Cluster, topic: str) -> None:
-    queue = Queue(servers.bootstrap, topic, settings=BY_KEY | backoff(HOUR_MS))
+    queue = Queue(servers.bootstrap, topic, settings=BY_KEY | backoff(HOUR_MS) | {LOCK: 10_000})
     queue.append(keyed(b"released", b"held", b"accepted"))
     queue.append(keyed(b"released", b"held", b"accepted", b"accepted"))
     member = Member(queue)
@@ -106,3 +110,22 @@ def test_a_stuck_key_with_more_jobs_than_locks_holds_up_no_other(one_node: Clust
     queue.append(keyed(*[b"stuck"] * 3_000, b"other"))
     member = Member(queue)
     assert get(member, 1) == {0: 1} and get(member) == {3_000: 1}
+
+
+@pytest.mark.parametrize("change", ["stop", "kill9"])
+def test_a_key_waits_for_its_running_job_when_the_leader_changes(servers: Cluster, topic: str, change: str) -> None:
+    lock_s = 15
+    queue = Queue(servers.bootstrap, topic, settings=BY_KEY | {LOCK: lock_s * 1_000})
+    queue.append(keyed(b"a", b"a", b"b"))
+    slow, quick = Member(queue), Member(queue)
+    leader = next(node for node in servers.nodes if node.port == queue.leader())
+    servers.wait_healed(topic)
+    asked = time.monotonic()
+    assert get(slow, 1) == {0: 1}
+
+    getattr(leader, change)()
+    leader.start()
+
+    assert wait_until("the end of the lock", PATIENCE_S, lambda: get(quick).get(0)) == 1
+    assert time.monotonic() - asked > lock_s
+    slow.vanish()

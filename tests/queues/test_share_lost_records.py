@@ -3,6 +3,7 @@
 import pytest
 from confluent_kafka.admin import NewTopic
 
+from queues.jobs import finish, get
 from queues.sharing import Member, Queue, try_fetch
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
@@ -35,3 +36,28 @@ def test_a_reset_does_not_outlive_its_records(cluster: Cluster):
 
     member = Member(queue)
     assert sorted(wait_until("jobs", PATIENCE_S, lambda: try_fetch(member, 500))) == list(range(2, 13))
+
+
+def test_a_group_gets_the_records_that_a_second_unclean_election_brings_back(cluster: Cluster):
+    cluster.start(SMALL)
+    first, second, _ = cluster.nodes
+    config = {"min.insync.replicas": "1", "unclean.leader.election.enable": "true"}
+    cluster.create(NewTopic("jobs", 1, replica_assignment=[[1, 2]], config=config))
+    cluster.wait_in_sync("jobs", [first, second])
+    queue = Queue(cluster.bootstrap, "jobs")
+    queue.produce(2)
+    member = Member(queue)
+    assert finish(member, 2) == [0, 1]
+    second.stop()
+    cluster.wait_in_sync("jobs", [first])
+    assert queue.produce(10) == 2
+    first.kill9()
+    second.start()
+    cluster.wait_in_sync("jobs", [second])
+    assert queue.produce(5) == 2 and finish(member, 5) == list(range(2, 7))
+
+    second.kill9()
+    first.start()
+    cluster.wait_in_sync("jobs", [first])
+
+    assert list(get(member)) == list(range(2, 12))
