@@ -102,8 +102,8 @@ OTHERS = (
     Row(
         Subject.SHARES,
         "`share.auto.offset.reset`",
-        "The first start offset is stored before the first fetch is answered, and a partition that is added"
-        " later begins at 0.",
+        "All start offsets are stored before a member gets its first partitions. A topic or partition that is"
+        " created later begins at 0.",
         "With `latest`, Kafka can skip records that were written after the group has joined.",
     ),
     Row(

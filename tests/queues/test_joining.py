@@ -79,7 +79,9 @@ def test_the_partitions_of_dead_members_go_to_the_living_at_once(servers: Cluste
             wait_until("the member", PATIENCE_S, lambda: not worker.poll(0.1) and queue.describe()["members"])
             for number in range(49):
                 other = others.enter_context(connect(queue.coordinator()))
-                beat = lambda other=other, number=number: other.ask("ShareGroupHeartbeat", memberId=f"m{number}", **join)
+                beat = lambda other=other, number=number: other.ask(
+                    "ShareGroupHeartbeat", memberId=f"m{number}", **join
+                )
                 wait_until("partitions", PATIENCE_S, lambda beat=beat: partitions(beat()))
             own = lambda: next(one for one in queue.describe()["members"] if one["clientId"] != "queues")
             wait_until("a fair share", PATIENCE_S, lambda: not worker.poll(0.1) and len(partitions(own())) < 12)
