@@ -104,7 +104,7 @@ pub(super) fn wait_until_held(
         + FIRST_HOLD
         + FIRST_HOLD_PER_TOPIC * u32::try_from(topics.len()).unwrap_or(0);
     let mut held = BTreeSet::new();
-    for group in there.some_groups().into_keys().filter(|it| chosen.has(it)) {
+    for (group, listed) in there.some_groups().into_iter().filter(|it| chosen.has(&it.0)) {
         if held.contains(&group) {
             continue;
         }
@@ -113,8 +113,13 @@ pub(super) fn wait_until_held(
                 "there was no time to check that the mirror holds the groups from {group:?} on"
             ));
         }
-        let offsets = there.committed(&group).unwrap_or_default();
-        let is_reader = offsets.iter().any(|it| topics.contains(it.topic.as_str()));
+        let is_reader = if listed.is_share {
+            let starts = there.share_starts(&group).unwrap_or_default();
+            starts.values().any(|it| topics.contains(it.topic.as_str()))
+        } else {
+            let offsets = there.committed(&group).unwrap_or_default();
+            offsets.iter().any(|it| topics.contains(it.topic.as_str()))
+        };
         while is_reader && !held.contains(&group) {
             if system::now() >= deadline {
                 return Some(format!(

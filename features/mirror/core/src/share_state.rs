@@ -8,7 +8,7 @@ use bytes::Bytes;
 use chronik_client_core::calls::{self, SharePartitionState, ShareRanges, ShareStart};
 use chronik_model::{Form, LeaderEpoch, Offset};
 use chronik_share::state::{
-    DeliveryState, Extension, SUPPLEMENT_TAG, StoredRange, Supplement, decode_progress,
+    DeliveryState, SUPPLEMENT_TAG, StoredRange, Supplement, decode_progress,
     encode_progress,
 };
 
@@ -73,16 +73,11 @@ impl ShareState {
     /// What the feature version of a cluster must have, or else its jobs would run early, or although they are cancelled.
     #[must_use]
     pub fn form(&self) -> Option<Form<'static>> {
-        let Supplement {
-            stretches,
-            cancelled,
-            extension,
-            ..
-        } = &self.supplement;
-        if *extension != Extension::default() {
+        let supplement = &self.supplement;
+        if supplement.is_extended() {
             return Some(Form::Field("share extension"));
         }
-        (!stretches.is_empty() || !cancelled.is_empty()).then_some(Form::Tag(91, 10_001))
+        (!supplement.stretches.is_empty() || !supplement.cancelled.is_empty()).then_some(Form::Tag(91, 10_001))
     }
 
     /// Forgets the offsets from `end` on, which other records will have.
