@@ -76,10 +76,12 @@ def test_a_topic_is_copied_without_its_acls_only_on_request(new_broker, tmp_path
         grant(admin, Acl("ANONYMOUS", "All", "Topic", "ord", PREFIXED))
     backup("create", tmp_path, brokers=source.bootstrap)
 
-    assert "no authorizer" in refusal(2, "restore", tmp_path, brokers=unguarded.bootstrap)
     assert "--rules all" in refusal(2, "restore", tmp_path, brokers=used.bootstrap)
     assert backup("restore", tmp_path, "--rules", "all", brokers=used.bootstrap)["topics"] == 1
 
     mirror = Mirror("orders", source, unguarded)
     assert "no authorizer" in mirror.create(status=2)
     mirror.create("--rules", "none")
+    # Such a cluster is open as a whole.
+    (other := new_broker(properties=dict(SMALL_JOURNAL))).start()
+    assert "no authorizer" in " ".join(backup("restore", tmp_path, brokers=other.bootstrap)["notes"])

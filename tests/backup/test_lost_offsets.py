@@ -1,14 +1,24 @@
-"""After a failover and after a restore, a reader with the offset of a lost record gets all new records."""
+"""After any loss, a reader with the offset of a lost record gets all new records, and the gap counts as no lag."""
 
 from pathlib import Path
 
 import pytest
-from confluent_kafka import TopicPartition
+from confluent_kafka import Consumer, TopicPartition
 
+from backup.backups import produce
+from cluster.members import recover
 from mirror.cutovers import Side, becomes
+from mirror.mirrors import Logs
 from queues.sharing import ACCEPT, Member, Queue
+from remote.remotes import wait_uploaded, with_bucket
 from schemas.registries import fixed, register
-from support.deadline import PATIENCE_S, wait_until
+from support.admin import commit, committed, create_topic
+from support.clusters import Cluster
+from support.commands import json_of, output_of
+from support.deadline import PATIENCE_S, wait_until, watch
+from support.harness import SMALL, Broker
+from support.logs import LATEST
+from support.metrics import scrape
 from support.reading import messages
 
 pytestmark = pytest.mark.chronik_only
@@ -47,3 +57,94 @@ def test_new_records_do_not_take_the_offsets_of_lost_ones(started, tmp_path: Pat
             "all jobs", PATIENCE_S, lambda: taken.update(it.value() for it in worker.poll(0.1)) or len(taken) > 8
         )
     assert taken >= {b"2", *(it.encode() for it in NEW)}
+
+
+def write(bootstrap: str, topic: str, values: list[str]) -> None:
+    produce(bootstrap, topic, [(None, it) for it in values])
+
+
+def assert_reads_on(broker: Broker, topic: str, offset: int) -> None:
+    """A reader with this offset waits for new records, and gets them all."""
+    settings = {"bootstrap.servers": broker.bootstrap, "group.id": "own", "auto.offset.reset": "error"}
+    reader, read = Consumer(settings | {"enable.auto.commit": False}), []
+
+    def has_all() -> bool:
+        read.extend(it.error() or it.value().decode() for it in reader.consume(10, 0.1))
+        return len(read) >= len(NEW)
+
+    try:
+        reader.assign([TopicPartition(topic, 0, offset)])
+        assert reader.poll(1) is None
+        write(broker.bootstrap, topic, NEW)
+        wait_until("the new records", PATIENCE_S, has_all)
+    finally:
+        reader.close()
+    assert read == NEW
+
+
+def lags(broker: Broker) -> dict[str, int]:
+    return {it["group"]: it["lag"] for it in json_of(broker.bootstrap, "group", "list")}
+
+
+@pytest.mark.parametrize("way", ["failover", "restore", "bucket"])
+def test_a_gap_is_no_lag(start_broker, tmp_path: Path, way: str):
+    settings = with_bucket(tmp_path) if way == "bucket" else SMALL
+    source = start_broker(settings)
+    queue = Queue(source.bootstrap, "orders", config={"remote.storage.enable": way == "bucket"}, group="jobs")
+    create_topic(source.bootstrap, "plain")
+    queue.produce(3)
+    member = Member(queue)
+    assert member.take() == [(0, 2, 1)] and member.acknowledge((0, 1, ACCEPT)) == 0
+    member.leave()
+    commit(source.bootstrap, "done", [TopicPartition("orders", 0, 3)])
+    commit(source.bootstrap, "behind", [TopicPartition("orders", 0, 1)])
+    before = {"done": 0, "behind": 2, "jobs": 1}
+    if way == "bucket":
+        wait_uploaded(source.bootstrap, "orders", is_evicted=False)
+        stored = lambda: b"".join(it.read_bytes() for it in tmp_path.glob("[gs][rh]*s/*[0-9]"))
+        wait_until("the groups", PATIENCE_S, lambda: all(it.encode() in stored() for it in before))
+        source.kill9()
+    here = start_broker(settings)
+    if way == "failover":
+        output_of(here.bootstrap, "mirror", "create", "old", "--from", source.bootstrap)
+        watch("the groups", lambda: lags(here), lambda it: it == before)
+        output_of(here.bootstrap, "mirror", "failover", "old", "--accept-data-loss")
+    elif way == "restore":
+        output_of(source.bootstrap, "backup", "create", tmp_path / "backup")
+        output_of(here.bootstrap, "backup", "restore", tmp_path / "backup")
+    else:
+        output_of(here.bootstrap, "remote", "recover", tmp_path)
+
+    def assert_lags(new: int) -> None:
+        wanted = {group: lag + new for group, lag in before.items()}
+        watch("the lags", lambda: lags(here), lambda it: it == wanted)
+        assert json_of(here.bootstrap, "group", "describe", "behind")[0]["lag"] == wanted["behind"]
+        name = 'chronik_group_lag_records{{group="{}",topic="orders",partition="0"}}'.format
+        watch("the metrics", lambda: scrape(here), lambda it: all(it.get(name(k)) == v for k, v in wanted.items()))
+        # As an autoscaler computes it.
+        assert Logs(here).offset("orders", LATEST) - committed(here.bootstrap, "done")["orders", 0][0] == new
+
+    assert_lags(0)
+    assert_reads_on(here, "orders", 8)
+    assert_lags(len(NEW))
+    assert_reads_on(here, "plain", 8)
+    if way == "bucket":
+        wait_uploaded(here.bootstrap, "orders", is_evicted=False)
+        assert json_of(here.bootstrap, "remote", "verify", tmp_path, "--compare")["faults"] == []
+
+
+def test_a_recovered_survivor_gives_no_offset_twice(cluster: Cluster):
+    cluster.start()
+    first, second, survivor = cluster.nodes
+    cluster.create_topic("orders", 1)
+    write(cluster.bootstrap, "orders", ["kept"] * 3)
+    cluster.wait_in_sync("orders")
+    survivor.stop()
+    cluster.wait_in_sync("orders", [first, second])
+    write(first.bootstrap, "orders", ["lost"] * 5)
+    cluster.kill9()
+    assert recover(survivor, "--accept-data-loss").returncode == 0
+    survivor.start()
+    survivor.run("cluster", "remove", "1", "2", "--accept-fewer-replicas")
+
+    assert_reads_on(survivor, "orders", 8)

@@ -10,13 +10,14 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import Producer
+from confluent_kafka.admin import NewTopic
 
-from backup.backups import backup, read_snapshot, write_snapshot
+from backup.backups import backup, read_snapshot, refusal, write_snapshot
 from mirror.cutovers import Relay
 from mirror.mirrors import QUICK_KAFKA, Logs, Mirror
 from mirror.moves import findings, subjects
 from queues.jobs import DELAY, HOUR_MS, ORDER, backoff, finish, get, jobs, look, stored, wait_stored
-from queues.sharing import ACCEPT, INVALID_REQUEST, RELEASE, Member, Queue, try_fetch
+from queues.sharing import ACCEPT, INVALID_REQUEST, RELEASE, Member, Queue, connect, take, try_fetch
 from queues.test_share_backup import Restored, work_on
 from remote.remotes import TIERED, wait_uploaded, with_bucket
 from security.acls import AUTHORIZER, Acl, grant
@@ -42,6 +43,7 @@ NODE = SMALL | QUICK
 LEVEL_2 = NODE | {"chronik.version.initial": "2"}
 SETTINGS: dict[str, object] = {DELAY: HOUR_MS, ORDER: "key"} | backoff(HOUR_MS)
 BACKED_OFF, BLOCKED, FINISHED, WAITING, CANCELLED, ALSO_WAITING, UNFINISHED = range(7)
+LOAD_IN_PROGRESS = 14
 
 
 @pytest.fixture
@@ -73,7 +75,7 @@ def make_due(queue: Queue, written_ms: int) -> int:
     return due_ms
 
 
-def work_off(broker: Broker, topic: str, written_ms: int) -> None:
+def work_off(broker: Broker, topic: str, written_ms: int, gap: int = 0) -> None:
     """The group goes on where `with_jobs` has left it."""
     queue = Restored(broker.bootstrap, topic)
     assert queue.own_settings().items() >= {key: str(value) for key, value in SETTINGS.items()}.items()
@@ -93,8 +95,8 @@ def work_off(broker: Broker, topic: str, written_ms: int) -> None:
     assert get(member) == {BACKED_OFF: 2}
     assert member.acknowledge((BACKED_OFF, BACKED_OFF, ACCEPT)) == 0
     assert finish(member, 1) == [BLOCKED]
-    # The group also passes the offsets that a restore and a failover skip.
-    watch("the end of all jobs", queue.offsets, lambda it: it == {0: (7 + 10**9, 0)})
+    # The group also passes the offsets that a failover skips.
+    watch("the end of all jobs", queue.offsets, lambda it: it == {0: (7 + gap, 0)})
     assert stored(queue).expired == 0
 
 
@@ -126,19 +128,70 @@ def test_a_restore_brings_back_jobs_of_every_kind(start_broker, topic: str, tmp_
     work_off(target, topic, written_ms)
 
 
-def test_a_restore_says_when_waiting_jobs_come_at_once(start_broker, topic: str, tmp_path: Path) -> None:
+def test_a_recovery_from_the_bucket_brings_back_jobs_of_every_kind(start_broker, topic: str, tmp_path: Path) -> None:
+    source = start_broker(with_bucket(tmp_path) | QUICK)
+    queue, written_ms = with_jobs(source, topic)
+    output_of(source.bootstrap, "config", "set", "--topic", topic, "remote.storage.enable=true")
+    wait_uploaded(source.bootstrap, topic, is_evicted=False)
+    has_group = lambda: any(queue.group.encode() in it.read_bytes() for it in tmp_path.glob("shares/*[0-9]"))
+    wait_until("the group in the bucket", PATIENCE_S, has_group)
+    source.kill9()
+    target = start_broker(with_bucket(tmp_path) | QUICK)
+
+    assert json_of(target.bootstrap, "remote", "recover", tmp_path)["groups"] == 1
+
+    work_off(target, topic, written_ms)
+
+
+def test_a_restore_refuses_where_jobs_would_run_early(start_broker, topic: str, tmp_path: Path) -> None:
     source, low, target = start_broker(NODE), start_broker(LEVEL_2), start_broker(NODE)
-    with_jobs(source, topic)
+    queue, _ = with_jobs(source, topic)
     backup("create", tmp_path, brokers=source.bootstrap)
+    output_of(target.bootstrap, "config", "set", "--group", queue.group, f"{DELAY}=0")
 
-    notes = " ".join(json_of(low.bootstrap, "backup", "restore", tmp_path)["notes"])
+    assert "needs feature version 3" in refusal(2, "restore", tmp_path, brokers=low.bootstrap)
+    assert "would run early" in refusal(2, "restore", tmp_path, brokers=target.bootstrap)
 
-    assert "at once" in notes and "below feature version 3" in notes
-    assert sorted(finish(Member(Restored(low.bootstrap, topic)), 7)) == list(range(7))
+    # The state alone is a reason too.
     write_snapshot(tmp_path, read_snapshot(tmp_path, 1) | {"group_settings": {}})
-    (note,) = json_of(target.bootstrap, "backup", "restore", tmp_path)["notes"]
-    assert "has no delay here" in note and DELAY in note
-    assert sorted(finish(Member(Restored(target.bootstrap, topic)), 5)) == [0, 1, WAITING, ALSO_WAITING, UNFINISHED]
+    assert "needs feature version 3" in refusal(2, "restore", tmp_path, brokers=low.bootstrap)
+    assert topic not in output_of(low.bootstrap, "topic", "list") + output_of(target.bootstrap, "topic", "list")
+
+
+def test_no_promotion_opens_a_queue_whose_delay_the_feature_version_lacks(start_broker, topic: str) -> None:
+    source, low = start_broker(NODE), start_broker(LEVEL_2)
+    with_jobs(source, topic)
+    mirror = Mirror(topic, source, low)
+    mirror.create()
+    mirror.wait_for(state="copying")
+
+    assert "chronik.version 3" in mirror.run("promote", "--all", status=1)
+
+
+def test_workers_at_a_mirror_wait_for_the_promotion(start_broker, topic: str) -> None:
+    source, target = start_broker(NODE), start_broker(NODE)
+    queue = Queue(source.bootstrap, topic)
+    queue.produce(6)
+    there = Member(queue)
+    assert finish(there, 2) == [0, 1]
+    mirror = mirror_to(source, target, topic)
+    copy = Restored(target.bootstrap, topic)
+
+    with copy.consumer() as worker:
+        with connect(target.port) as connection:
+            join = {"groupId": copy.group, "memberId": "early", "memberEpoch": 0, "subscribedTopicNames": [topic]}
+            answer = connection.ask("ShareGroupHeartbeat", **join)
+        assert answer["errorCode"] == LOAD_IN_PROGRESS and "until the promotion" in answer["errorMessage"]
+        # A group of this cluster's own reads the copy.
+        assert finish(Member(Queue(target.bootstrap, topic, group="own")), 6) == list(range(6))
+        assert finish(there, 2) == [2, 3]
+        there.leave()
+        watch("the copied state", copy.offsets, lambda it: it == {0: (4, 2)})
+        assert not list(worker.poll(0.1))
+
+        assert "not copied" not in mirror.run("promote", "--all")
+
+        assert [it.offset() for it in take(worker)] == [4, 5]
 
 
 def test_a_restore_keeps_the_front_of_a_state_that_no_record_holds(start_broker, topic: str, tmp_path: Path) -> None:
@@ -200,7 +253,7 @@ def test_a_failover_delivers_each_waiting_job_on_time(start_broker, topic: str) 
     source.kill9()
     mirror.run("failover", "--accept-data-loss")
 
-    work_off(target, topic, written_ms)
+    work_off(target, topic, written_ms, 10**9)
 
 
 def test_a_mirror_follows_a_share_group_up_to_its_promotion(start_broker, topic: str) -> None:
@@ -307,6 +360,43 @@ def test_a_failover_delivers_the_jobs_that_took_the_offsets_of_lost_ones(
     assert finish(Member(copy), 5) == [2, 3, 4, 5, 6]
 
 
+@pytest.mark.parametrize("way", ["failover", "restore"])
+def test_a_state_that_no_member_has_cut_after_a_loss_skips_no_job_elsewhere(
+    cluster: Cluster, start_broker, topic: str, tmp_path: Path, way: str
+) -> None:
+    cluster.start(QUICK)
+    ahead, behind, witness = cluster.nodes
+    settings = {"min.insync.replicas": "1", "unclean.leader.election.enable": "true"}
+    cluster.create(NewTopic(topic, 1, replica_assignment=[[1, 2]], config=settings))
+    queue = Queue(cluster.bootstrap, topic)
+    queue.produce(2)
+    member = Member(queue)
+    assert finish(member, 2) == [0, 1]
+    cluster.wait_in_sync(topic, [ahead, behind])
+    behind.stop()
+    cluster.wait_in_sync(topic, [ahead])
+    queue.produce(4)
+    assert finish(member, 4) == [2, 3, 4, 5]
+    member.leave()
+    ahead.kill9()
+    behind.start()
+    cluster.wait_in_sync(topic, [behind])
+    ahead.start()
+    cluster.wait_in_sync(topic, [ahead, behind])
+    assert queue.produce(5) == 2
+    target = start_broker(NODE)
+
+    if way == "failover":
+        mirror = mirror_to(witness, target, topic)
+        watch("the copied state", Restored(target.bootstrap, topic).offsets, lambda it: it == {0: (2, 5)})
+        mirror.run("failover", "--accept-data-loss")
+    else:
+        backup("create", tmp_path / "backup", brokers=cluster.bootstrap)
+        backup("restore", tmp_path / "backup", "--replicas", 1, brokers=target.bootstrap)
+
+    assert finish(Member(Restored(target.bootstrap, topic)), 5) == [2, 3, 4, 5, 6]
+
+
 def test_a_share_group_moves_from_kafka(request: pytest.FixtureRequest, start_broker, topic: str) -> None:
     source, target = serve(request, KafkaBroker(scratch(request), QUICK_KAFKA | QUICK)), start_broker(NODE)
     member = work_on(Queue(source.bootstrap, topic, settings={"share.delivery.count.limit": 7}))
@@ -330,15 +420,16 @@ def test_a_mirror_leaves_a_share_group_alone_that_was_used_here(start_broker, to
     source, target = start_broker(NODE), start_broker(NODE)
     queue = Queue(source.bootstrap, topic)
     queue.produce(6)
-    there = Member(queue)
-    assert finish(there, 1) == [0]
-    mirror = mirror_to(source, target, topic)
-    copy = Restored(target.bootstrap, topic)
+    mirror = Mirror(topic, source, target)
+    mirror.create()
+    mirror.wait_for(state="copying")
+    copy = Queue(target.bootstrap, topic)
     here = Member(copy)
-    assert finish(here, 4) == [1, 2, 3, 4]
+    assert finish(here, 5) == [0, 1, 2, 3, 4]
     here.leave()
 
-    assert finish(there, 1) == [1]
+    there = Member(queue)
+    assert finish(there, 1) == [0]
     there.leave()
 
     watch("a note", lambda: mirror.run("status"), lambda it: "members have used it in this cluster" in it)
@@ -432,6 +523,7 @@ def test_without_cluster_action_a_mirror_copies_start_offsets_and_says_so(start_
 
     status = watch("a note", lambda: mirror.run("status"), lambda it: "only the start offsets" in it)
     assert "ClusterAction" in status
+    assert "cancelled records behind them would come again" in mirror.run("promote", "--all", status=1)
     mirror.run("failover", "--accept-data-loss")
     assert_only_the_start_offset(target, topic)
 

@@ -34,14 +34,19 @@ def attempt(*arguments: object, brokers: str | None = None) -> subprocess.Comple
     return command(brokers, "remote", *arguments)
 
 
+def without_gap(arguments: tuple[object, ...]) -> tuple[object, ...]:
+    """The tests that use these helpers go on writing, and compare the offsets."""
+    return (*arguments, "--skip", 0) if arguments[0] == "recover" else arguments
+
+
 def remote(*arguments: object, brokers: str | None = None) -> dict:
     """The report of a command that must succeed."""
-    return json_of(brokers, "remote", *arguments)
+    return json_of(brokers, "remote", *without_gap(arguments))
 
 
 def refusal(status: int, *arguments: object, brokers: str | None = None) -> str:
     """All that a command says which must end with this status."""
-    return said_by(brokers, "remote", *arguments, status=status)
+    return said_by(brokers, "remote", *without_gap(arguments), status=status)
 
 
 def status_of(bootstrap: str, topic: str) -> dict:

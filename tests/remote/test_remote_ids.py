@@ -80,6 +80,8 @@ def test_no_schema_id_is_given_twice_after_two_recoveries(started, tmp_path, is_
         assert call(broker, "PUT /mode/imported", {"mode": "IMPORT"})[0] == 200
         given.append(register(broker, "imported", fixed(2) | {"id": 50_000_000}))
         tier_schemas(broker.bootstrap)
+    else:
+        configure(broker.bootstrap, "--topic=_schemas", "remote.storage.enable=false")
     create_topic(broker.bootstrap, "orders", 1, KEPT)
     upload(broker.bootstrap, 0)
     given.append(register(broker, "lost", fixed(3)))
@@ -121,6 +123,7 @@ def test_doctor_warns_of_tiered_records_whose_schemas_are_not(started, tmp_path)
         return [it for it in findings if it["check"] == "registry" and it["level"] != "ok"]
 
     register(broker, "orders-value", fixed(1))
+    configure(broker.bootstrap, "--topic=_schemas", "remote.storage.enable=false")
     assert warnings() == []
     create_topic(broker.bootstrap, "orders", 1, KEPT)
     (warning,) = warnings()

@@ -275,15 +275,19 @@ def test_a_name_that_a_share_group_has_taken_is_left_out(started, tmp_path):
     assert report["groups"] == 1 and committed(new.bootstrap, "shipping")
 
 
-@pytest.mark.parametrize("is_tiered", [False, True])
-def test_schemas_come_back_if_their_topic_is_tiered_and_else_their_loss_is_told(new_broker, tmp_path, is_tiered):
+@pytest.mark.parametrize("first", ["schema", "topic", "refusal"])
+def test_schemas_come_back_unless_their_tiering_is_switched_off(new_broker, tmp_path, first):
     old, new = (new_broker(properties=with_bucket(tmp_path)) for _ in range(2))
     before, after, schema = Registry(old), Registry(new), {"schema": '"string"'}
+    is_tiered = first != "refusal"
     old.start()
+    if first == "topic":
+        create_topic(old.bootstrap, "early", 1, TIERED)
     number = before.register("orders-value", schema)
-    if is_tiered:
-        configure(old.bootstrap, "--topic=_schemas", "remote.storage.enable=true")
+    if first == "topic":
         wait_uploaded(old.bootstrap, "_schemas", is_evicted=False)
+    if not is_tiered:
+        configure(old.bootstrap, "--topic=_schemas", "remote.storage.enable=false")
     create_topic(old.bootstrap, "orders", 1, TIERED)
     upload(old.bootstrap, 0)
     old.kill9()

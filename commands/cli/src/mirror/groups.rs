@@ -104,7 +104,11 @@ pub(super) fn wait_until_held(
         + FIRST_HOLD
         + FIRST_HOLD_PER_TOPIC * u32::try_from(topics.len()).unwrap_or(0);
     let mut held = BTreeSet::new();
-    for (group, listed) in there.some_groups().into_iter().filter(|it| chosen.has(&it.0)) {
+    for (group, listed) in there
+        .some_groups()
+        .into_iter()
+        .filter(|it| chosen.has(&it.0))
+    {
         if held.contains(&group) {
             continue;
         }

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use chronik_client_core::calls::{self, SharePartitionState, ShareRanges, ShareStart};
 use chronik_model::{Form, LeaderEpoch, Offset};
 use chronik_share::state::{
-    DeliveryState, SUPPLEMENT_TAG, StoredRange, Supplement, decode_progress,
-    encode_progress,
+    DeliveryState, SUPPLEMENT_TAG, StoredRange, Supplement, decode_progress, encode_progress,
 };
 
 /// The setting with the delay of a share group.
@@ -77,7 +76,8 @@ impl ShareState {
         if supplement.is_extended() {
             return Some(Form::Field("share extension"));
         }
-        (!supplement.stretches.is_empty() || !supplement.cancelled.is_empty()).then_some(Form::Tag(91, 10_001))
+        (!supplement.stretches.is_empty() || !supplement.cancelled.is_empty())
+            .then_some(Form::Tag(91, 10_001))
     }
 
     /// Forgets the offsets from `end` on, which other records will have.
