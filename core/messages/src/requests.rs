@@ -442,7 +442,7 @@ pub enum PartitionAnswer {
     /// The figures of a dry run.
     Retention(Box<RetentionPreview>),
     /// A change to records of a share group is durable. This is how those that the log has stood before.
-    ChangedShare(Vec<chronik_model::share_change::StandingSpan>),
+    ChangedShare(Box<chronik_model::share_change::Stood>),
     /// One partition of a share group.
     DescribedShare(Box<crate::DescribedShare>),
     /// What the group coordinator says.

@@ -101,6 +101,13 @@ fn of_group(group: &Group) -> Vec<Finding> {
             "They stay unfinished until it can. Create or repair the topic that errors.deadletterqueue.topic.name of the group names.",
         ));
     }
+    if let Some((position, known)) = known.clone().find(|(_, it)| it.is_full) {
+        findings.push(Finding::problem(
+            CHECK,
+            format!("share group {name} gets no new records of {} [{}], since {} are in a back-off there", position.topic, position.partition, known.delayed),
+            "It goes on as they are finished. Find out why its members fail. Then end the back-offs with `chronik group run-now`, or drop the jobs with `chronik group cancel`.",
+        ));
+    }
     findings.extend(of_losses(group));
     findings
 }
@@ -257,6 +264,7 @@ mod tests {
         (|_, _| (), Level::Ok, "has a lag of 0", ""),
         (|it, _| it.oldest_age_ms = Some(OLD_MS), Warning, "the group has no members", "group describe"),
         (|it, _| it.dead_letter_error = Some("no topic".into()), Problem, "no topic", "errors.deadletterqueue.topic.name"),
+        (|it, _| it.is_full = true, Problem, "are in a back-off", "group cancel"),
         (|_, it| it.expired = 4, Warning, "has lost 4 records", "raise the retention"),
         (|_, it| it.given_up = 3, Warning, "has dropped 3 records", "errors.deadletterqueue.topic.name"),
         (|_, it| (it.given_up, it.last_loss_ms) = (3, Some(1)), Level::Ok, "has a lag of 0", ""),

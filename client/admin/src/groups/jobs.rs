@@ -192,6 +192,7 @@ impl JobChange {
         before.spans.retain(|it| {
             let is_alike =
                 it.cursor_ms.is_none() || result(it.standing) == result(Standing::Waiting);
+            let is_alike = is_alike && it.standing != Standing::Parked;
             outcomes.extend(is_alike.then(|| (it.start, it.end, result(it.standing))));
             !is_alike
         });
@@ -224,7 +225,8 @@ impl JobChange {
             let (before, is_repeat) =
                 place.change(client, self.asked(RecordAction::CancelFree), &spans)?;
             outcomes.extend(some.iter().map(|&(offset, timestamp_ms)| {
-                let standing = span_at(&before.spans, offset).map(|it| it.of(timestamp_ms));
+                let standing = span_at(&before.spans, offset)
+                    .map(|it| it.of((offset, timestamp_ms), Some(key), &before.parked));
                 let result = standing.map_or("deleted", |it| self.result(it, is_repeat));
                 (offset, offset.next(), result)
             }));
@@ -251,7 +253,7 @@ impl JobChange {
             (JobAction::Cancel, _) => "would be cancelled",
             (JobAction::RunNow, Standing::Waiting) if self.execute => "due now",
             (JobAction::RunNow, Standing::Waiting) => "would be due now",
-            (JobAction::RunNow, Standing::Due) => "due before",
+            (JobAction::RunNow, Standing::Due | Standing::Parked) => "due before",
             (JobAction::RunNow, Standing::GivenUp) => "given up before",
         }
     }

@@ -17,8 +17,8 @@ use chronik_protocol::messages::ShareGroupDescribeRequest;
 use chronik_protocol::messages::share_group_describe_response::{DescribedGroup, Member};
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::shares::{
-    Details, DetailsResponse, Field, GIVEN_UP_TAG, RangeState, RecordRange, SUMMARY_TAG,
-    SharedPartition, SharesRequest, SharesResponse, SummaryTag,
+    Details, DetailsResponse, FULL_OF_BACKOFFS, Field, GIVEN_UP_TAG, RangeState, RecordRange,
+    SUMMARY_TAG, SharedPartition, SharesRequest, SharesResponse, SummaryTag,
 };
 use chronik_protocol::share::DescribedPartition;
 use serde::Serialize;
@@ -73,6 +73,9 @@ described! {
         pub dead_letters: u64,
         /// Why that does not succeed.
         pub dead_letter_error: Option<String>,
+        /// No new record is delivered, since too many are in a back-off. It is not in the JSON.
+        #[serde(skip)]
+        pub is_full: bool,
         /// Those that were delivered before, by offset. They are not in the JSON of the partition.
         #[serde(skip)]
         pub records: Vec<Records>,
@@ -417,7 +420,8 @@ fn unfinished(
         delayed: told.delayed,
         blocked: details.blocked,
         dead_letters: told.dead_letters,
-        dead_letter_error: told.trouble,
+        is_full: told.trouble.as_deref() == Some(FULL_OF_BACKOFFS),
+        dead_letter_error: told.trouble.filter(|it| it != FULL_OF_BACKOFFS),
         records: told.ranges.into_iter().map(records).collect(),
         details,
     }

@@ -119,7 +119,8 @@ impl Place<'_> {
             for record in records.iter().map(OwnedRecord::view) {
                 if let Some(span) = span_at(spans, record.offset).filter(|_| record.offset >= from)
                 {
-                    see(&record, span.of(record.timestamp));
+                    let place = (record.offset, record.timestamp);
+                    see(&record, span.of(place, record.key, &standings.parked));
                 }
             }
             next = behind.max(from.next());

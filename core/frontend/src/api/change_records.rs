@@ -68,7 +68,7 @@ fn change(
         partitions: vec![(body.partition, Box::new(change))],
     };
     let op = |_: &_, change| Ok(PartitionOp::ChangeShare(change));
-    let pick = pick!(PartitionAnswer::ChangedShare(spans) => spans);
+    let pick = pick!(PartitionAnswer::ChangedShare(stood) => *stood);
     ask(
         context,
         (Some(Read), vec![wanted]),
@@ -77,9 +77,10 @@ fn change(
         move |topics| {
             let mut answers = topics.into_iter().flat_map(|topic| topic.partitions);
             let (_, answer) = answers.next().expect("one partition was asked");
-            reply.frame(&encode(answer.map(|spans| Standings {
+            reply.frame(&encode(answer.map(|(spans, parked)| Standings {
                 is_read_committed,
                 spans,
+                parked,
             })))
         },
     )

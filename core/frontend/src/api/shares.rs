@@ -12,8 +12,8 @@ use chronik_model::ErrorCode;
 use chronik_model::rights::Operation::Describe;
 use chronik_protocol::messages::TopicName;
 use chronik_protocol::own::shares::{
-    Details, DetailsResponse, Field, RangeState, RecordRange, SharedPartition, SharesRequest,
-    SharesResponse, WaitingBlock,
+    Details, DetailsResponse, FULL_OF_BACKOFFS, Field, RangeState, RecordRange, SharedPartition,
+    SharesRequest, SharesResponse, WaitingBlock,
 };
 use chronik_security::authorizer::Resource;
 use chronik_share::partition::{self as leader, PartitionView, RangeView};
@@ -116,6 +116,7 @@ fn told(
         };
     };
     let count = |state| count(view, state);
+    let full = view.is_full.then_some(FULL_OF_BACKOFFS);
     // Thousands of them would push the held ones out of the list.
     let listed = (view.ranges.iter()).filter(|it| it.state != leader::RangeState::Blocked);
     SharedPartition {
@@ -124,7 +125,12 @@ fn told(
         delayed: count(leader::RangeState::Delayed) + view.delayed_in_log,
         expired: view.counters.expired,
         dead_letters: count(leader::RangeState::Archiving),
-        trouble: refusal.or_else(|| view.dead_letter_error.as_deref().map(str::to_owned)),
+        trouble: refusal.or_else(|| {
+            view.dead_letter_error
+                .as_deref()
+                .or(full)
+                .map(str::to_owned)
+        }),
         ranges: listed.take(max_ranges).map(range).collect(),
     }
 }

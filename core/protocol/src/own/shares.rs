@@ -5,7 +5,7 @@
 
 pub use chronik_model::codec::field::Field;
 use chronik_model::codec::own::{self, LongList};
-use chronik_model::share_change::{RecordAction, StandingSpan};
+use chronik_model::share_change::{ParkedSpan, RecordAction, StandingSpan};
 use chronik_model::{ErrorCode, NodeId, Offset, ShareSummary, TopicPartition, fields};
 
 /// Of a partition in the answer to DescribeShareGroupOffsets: a [`SummaryTag`], if the group has a delay, or waiting or lost
@@ -20,6 +20,9 @@ pub const MAX_SPANS: usize = 1_000;
 
 /// The stored figures, and the group's delay in ms.
 pub type SummaryTag = (ShareSummary, Option<i64>);
+
+/// The `trouble` of a partition whose leader can keep no further record in a back-off.
+pub const FULL_OF_BACKOFFS: &str = "too many records are in a back-off";
 
 /// The question to one leader.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,7 +56,7 @@ pub struct SharedPartition {
     pub expired: u64,
     /// Records that wait to be written as dead letters.
     pub dead_letters: u64,
-    /// Why they can not be written.
+    /// Why they can not be written, or [`FULL_OF_BACKOFFS`].
     pub trouble: Option<String>,
     /// Unfinished records that the leader has in memory, by offset, without those that wait for their key.
     pub ranges: Vec<RecordRange>,
@@ -161,11 +164,13 @@ pub struct Standings {
     pub is_read_committed: bool,
     /// All offsets of the request that the log has, in order.
     pub spans: Vec<StandingSpan>,
+    /// The records that wait in the log for their keys, sorted by hash.
+    pub parked: Vec<ParkedSpan>,
 }
 
 fields! { own:
     struct ChangeRequest { group, topic, partition, action, spans }
-    struct Standings { is_read_committed, spans with LongList }
+    struct Standings { is_read_committed, spans with LongList, parked with LongList }
     struct Details { is_read_committed, blocked, blocking_keys, next_blocks, cancelled }
     struct WaitingBlock { start, end, cursor_ms, earliest_ms }
     struct CancelRequest { group, topic, partition, start, end }

@@ -2,7 +2,7 @@
 //! until the change is durable.
 
 use chronik_messages::{Asker, PartitionAnswer, ShareChange};
-use chronik_model::share_change::{RecordAction, StandingSpan};
+use chronik_model::share_change::{RecordAction, Stood};
 use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition};
 use chronik_protocol::own::shares::MAX_SPANS;
 use chronik_share::partition::Span;
@@ -21,7 +21,7 @@ pub(super) struct Change {
     /// The cancelled spans that the feature version can store.
     most: usize,
     /// Once it is applied: how the records stood before, and its number.
-    applied: Option<(Vec<StandingSpan>, u64)>,
+    applied: Option<(Box<Stood>, u64)>,
     pub(super) deadline: Mono,
 }
 
@@ -87,14 +87,15 @@ impl Hosted {
         &mut self,
         wall_ms: i64,
         change: &mut Change,
-    ) -> Option<Result<Vec<StandingSpan>, ErrorCode>> {
+    ) -> Option<Result<Box<Stood>, ErrorCode>> {
         if matches!(self.phase, Phase::Refused) {
             return Some(Err(self.error().unwrap_or(ErrorCode::GroupIdNotFound)));
         }
         let machine = self.machine_mut()?;
         if change.applied.is_none() {
+            let parked = machine.parked_spans();
             match machine.change(wall_ms, change.action, &change.spans, change.most) {
-                Ok(applied) => change.applied = Some(applied),
+                Ok((spans, number)) => change.applied = Some((Box::new((spans, parked)), number)),
                 Err(error) => return Some(Err(error)),
             }
         }

@@ -332,9 +332,11 @@ fn a_back_off_holds_through_silence_and_keeps_its_end_at_the_next_leader() {
     bench.ack("a", (0, 0), RELEASE);
     bench.pass(14_000);
     assert_eq!(bench.take("a", 1), []);
+    let left_ms = bench.view().unwrap().ranges[0].left_ms;
+    assert!((1_000..=4_000).contains(&left_ms));
     bench.lead_anew();
     let waiting = bench.wait("a", None);
-    bench.pass(999);
+    bench.pass(left_ms - 1);
     assert_eq!(bench.woken(), []);
     bench.pass(5);
     assert_eq!(bench.woken(), [waiting]);

@@ -217,7 +217,7 @@ impl SharePartition {
                 }
                 let (parked, parked_end) = locate(timed.parked.as_slice(), start, |it| it);
                 let standing = match (parked.filter(|_| cancelled.is_none()), given_up) {
-                    (Some(_), None) => Standing::Due,
+                    (Some(_), None) => Standing::Parked,
                     (None, None) => Standing::Finished,
                     (_, Some(_)) => Standing::GivenUp,
                 };

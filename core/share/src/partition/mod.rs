@@ -73,6 +73,8 @@ pub struct SharePartition {
     shelf: Shelf,
     /// Order knows so many records at most.
     most_keys: usize,
+    /// A key is parked with so many records in flight, and a lot has so many at most. Tests choose fewer.
+    sizes: (usize, u16),
     /// The feature version lets it store an extension.
     is_extended: bool,
     /// The timestamps of the records that are in flight before they are due, with their offsets. Some may be finished since.
@@ -357,6 +359,7 @@ impl SharePartition {
             parked: Parked::default(),
             shelf: Shelf::default(),
             most_keys: usize::MAX,
+            sizes: (parked::MOST_OF_A_KEY, crate::state::MAX_LOT),
             is_extended: false,
             soon: BinaryHeap::new(),
             lock_due: None,

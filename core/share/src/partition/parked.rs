@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use chronik_model::share_change::ParkedSpan;
 use chronik_model::{Offset, mutant};
 
 use super::ranges::hull;
@@ -19,7 +20,7 @@ use super::{KeyHash, RangeState, Seen, SharePartition, Span};
 use crate::state::{Frontier, ParkedKey, Part};
 
 /// A key is parked when it has so many records in flight, and the fewest that is when many records are blocked.
-const MOST_OF_A_KEY: usize = 256;
+pub(super) const MOST_OF_A_KEY: usize = 256;
 const FEWEST_OF_A_KEY: usize = 2;
 /// As so many records come to be blocked, keys are parked sooner.
 const MOST_BLOCKED: usize = 8_000;
@@ -94,6 +95,29 @@ impl Parked {
 }
 
 impl SharePartition {
+    /// What tells parked records from finished ones, sorted by hash.
+    #[must_use]
+    pub fn parked_spans(&self) -> Vec<ParkedSpan> {
+        let mut found = Vec::new();
+        for key in self.parked.keys.values() {
+            for (part, done) in [(&key.unread, &key.taken), (&key.later, &key.goal)] {
+                let waiting = done
+                    .stretches
+                    .iter()
+                    .map(|it| (it.span.clone(), it.cursor_ms));
+                let all = waiting.chain([(done.end..Offset(i64::MAX), i64::MIN)]);
+                let all = all.map(|(span, after_ms)| ParkedSpan {
+                    hash: key.hash,
+                    start: span.start.max(part.span.start),
+                    end: span.end.min(part.span.end),
+                    after_ms,
+                });
+                found.extend(all.filter(|it| it.start < it.end));
+            }
+        }
+        found
+    }
+
     /// The key of a record that has come into flight, if it has to be parked now.
     pub(super) fn crowded_key(&self, record: &Seen) -> Option<KeyHash> {
         let may_park = self.is_extended && self.parked.bytes < MAX_PARKED_BYTES;
@@ -192,7 +216,7 @@ impl SharePartition {
 
     fn most_of_a_key(&self) -> usize {
         let blocked = usize::try_from(self.ranges.count(RangeState::Blocked)).unwrap_or(usize::MAX);
-        (MOST_BLOCKED.saturating_sub(blocked) / 16).clamp(FEWEST_OF_A_KEY, MOST_OF_A_KEY)
+        (MOST_BLOCKED.saturating_sub(blocked) / 16).clamp(FEWEST_OF_A_KEY, self.sizes.0)
     }
 
     /// How many records of a key a sweep has in flight.

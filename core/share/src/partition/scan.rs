@@ -12,7 +12,6 @@ use chronik_model::{ErrorCode, Mono, Now, Offset, mutant};
 use super::order::{KeyHash, Order, RECORD_BYTES};
 use super::ranges::{Span, State};
 use super::schedule::{BLOCK_BYTES, Reread};
-use super::shelf::SHELVE_EVERY;
 use super::{MAX_UNFINISHED, RangeState, SharePartition};
 
 /// With order by key, a record joins its key so long before it is due. Then clocks that differ by less do not change the order.
@@ -248,7 +247,7 @@ impl SharePartition {
     /// How many more records may come into flight for the first time. They leave space for those that wait in the log.
     pub(super) fn room(&self) -> i64 {
         let has_none = self.shelf.is_empty() && self.parked.is_empty();
-        let kept = if has_none { 0 } else { SHELVE_EVERY };
+        let kept = if has_none { 0 } else { self.two_lots() };
         let most_keys = self.most_keys.max(MAX_UNFINISHED.into());
         let keys = most_keys.saturating_sub(self.order.as_ref().map_or(0, Order::len));
         let keys = i64::try_from(keys).unwrap_or(i64::MAX);

@@ -10,11 +10,8 @@ use super::durable::wall_ms_of;
 use super::ranges::State;
 use super::verdict::longest_backoff_ms;
 use super::{RangeState, SharePartition, Span};
-use crate::state::{Lot, MAX_LOT};
+use crate::state::Lot;
 
-/// After so many records have begun to wait in flight, those that can are shelved. It is also the room that new records leave
-/// to those that come back.
-pub(super) const SHELVE_EVERY: i64 = 2_000;
 /// The back-offs of a lot end within this part of their length.
 const LOT_PARTS: i64 = 4;
 
@@ -128,6 +125,12 @@ impl Shelf {
 }
 
 impl SharePartition {
+    /// After so many records have begun to wait in flight, those that can are shelved. It is also the space that new records
+    /// leave to those that come back.
+    pub(super) fn two_lots(&self) -> i64 {
+        2 * i64::from(self.sizes.1)
+    }
+
     /// As for a range, the end of a back-off is brought forward if the last leader's clock was far ahead.
     pub(super) fn load_shelf(&mut self, now: Now, lots: Vec<Lot>) {
         let mut is_changed = false;
@@ -174,7 +177,7 @@ impl SharePartition {
 
     /// Shelves what has waited in flight. Order must have reviewed all changes, and does not hear of these.
     pub(super) fn shelve(&mut self) {
-        if !self.is_extended || self.ranges.rested < SHELVE_EVERY {
+        if !self.is_extended || self.ranges.rested < self.two_lots() {
             return;
         }
         self.ranges.rested = 0;
@@ -185,12 +188,12 @@ impl SharePartition {
                 delayed.extend(offsets.map(|it| (range.attempts, until, it)));
             }
         }
-        if delayed.len() >= usize::from(MAX_LOT) {
+        if delayed.len() >= usize::from(self.sizes.1) {
             self.backoffs.clear();
             self.put_away(delayed, i64::MAX);
         }
         let behind = self.behind_shelved();
-        if behind.len() >= usize::from(MAX_LOT) / 4 {
+        if behind.len() > usize::from(self.sizes.1) / 4 {
             self.put_away(behind, 0);
         }
         self.ranges.moved = moved;
@@ -203,7 +206,7 @@ impl SharePartition {
             return false;
         };
         let is_stuck = self.ranges.unfinished() == self.ranges.count(RangeState::Blocked);
-        let space = self.space() + if is_stuck { SHELVE_EVERY } else { 0 };
+        let space = self.space() + if is_stuck { self.two_lots() } else { 0 };
         if self.free_locks() <= 0 || space < count {
             return false;
         }
@@ -255,7 +258,7 @@ impl SharePartition {
             let count = rest.partition_point(|it| (it.0, it.1) <= (attempts, last));
             let (alike, others) = std::mem::take(&mut rest).split_at_mut(count);
             alike.sort_unstable_by_key(|it| it.2);
-            for lot in alike.chunks(MAX_LOT.into()) {
+            for lot in alike.chunks(self.sizes.1.into()) {
                 let until = lot.iter().map(|it| it.1).fold(from, Mono::max);
                 let lot = Lot::new(lot.iter().map(|it| it.2), attempts, until_ms);
                 self.shelf.add(until, lot);

@@ -215,7 +215,7 @@ fn a_long_gap_behind_a_held_record_does_not_stop_its_partition() {
 fn the_back_off_doubles_up_to_its_limit_also_after_a_lock_has_run_out() {
     let mut story = Story::new(|config| (config.backoff_ms, config.backoff_max_ms) = (100, 300));
     for (attempt, (least_ms, most_ms)) in
-        (1..).zip([(100, 120), (200, 240), (300, 300), (300, 300)])
+        (1..).zip([(100, 120), (200, 240), (300, 360), (300, 360)])
     {
         assert_eq!(story.take("a", 1, true), [(0, 0, attempt)]);
         match attempt {
@@ -226,6 +226,19 @@ fn the_back_off_doubles_up_to_its_limit_also_after_a_lock_has_run_out() {
         assert_eq!(story.machine.first_available(), Some(Offset(1)));
         story.pass(most_ms - least_ms + 1);
     }
+}
+
+#[test]
+fn the_maximum_cuts_neither_the_first_back_off_nor_its_jitter() {
+    let mut story = Story::new(|config| config.backoff_ms = 300_000);
+    story.take("a", 200, true);
+    story.ack("a", &[(0, 199, RELEASE)]).unwrap();
+    let ranges = story.machine.view(story.now).ranges;
+    let is_within = |it: &RangeView| (300_000..=360_000).contains(&it.left_ms);
+    assert!(
+        ranges.len() > 1 && ranges.iter().all(is_within),
+        "{ranges:?}"
+    );
 }
 
 #[test]

@@ -3,10 +3,10 @@
 use chronik_model::Offset;
 use chronik_model::batch::{self, RecordView};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use twox_hash::XxHash3_64;
+use chronik_model::share_change::key_hash;
 
 use super::{Batch, Window};
-use crate::partition::{KeyHash, Scan, Seen, SharePartition, Span};
+use crate::partition::{Scan, Seen, SharePartition, Span};
 
 /// Most records of a batch that are noted at once.
 const MAX_SEEN: u16 = 16_384;
@@ -86,7 +86,7 @@ impl Window {
                 records.push(Seen {
                     offset: record.offset,
                     timestamp_ms: record.timestamp.min(*latest_ms).max(-1),
-                    key: record.key.map(hash_of),
+                    key: record.key.map(key_hash),
                 });
                 next = record.offset.next();
             }
@@ -123,9 +123,4 @@ fn unreadable(from: Offset, end: Offset) -> Unpacked {
         span: from..end,
         records: records.collect(),
     }
-}
-
-/// The hashes of parked keys are stored, so it must never change.
-fn hash_of(key: &[u8]) -> KeyHash {
-    KeyHash::new(XxHash3_64::oneshot(key)).unwrap_or(KeyHash::MIN)
 }

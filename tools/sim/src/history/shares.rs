@@ -99,12 +99,12 @@ impl ShareGroup {
         self.has_delay() || self.jobs.is_ordered
     }
 
-    /// The back-off after this attempt, in ms. Jitter adds up to a fifth, but nothing to the maximum.
+    /// The back-off after this attempt, in ms. Jitter adds up to a fifth.
     #[must_use]
     pub const fn backoff_after(&self, attempt: i16) -> RangeInclusive<i64> {
         match attempt {
             ..=1 => self.backoff_ms..=self.backoff_ms * 6 / 5,
-            2.. => 2 * self.backoff_ms..=2 * self.backoff_ms,
+            2.. => 2 * self.backoff_ms..=self.backoff_ms * 12 / 5,
         }
     }
 }

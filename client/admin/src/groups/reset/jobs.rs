@@ -37,7 +37,10 @@ pub(super) fn refine(
     let (mut tally, mut spans) = (Tally::default(), Vec::new());
     for span in all.spans.iter().flat_map(|it| split(*it, new)) {
         let may_wait = span.cursor_ms.is_some() && is_over(span.standing);
-        if may_wait || (since_ms.is_some() && span.start >= new) {
+        if may_wait
+            || span.standing == Standing::Parked
+            || (since_ms.is_some() && span.start >= new)
+        {
             spans.push(span);
         } else {
             tally.add(span.start >= new, span.standing, span.end.since(span.start));
@@ -94,6 +97,7 @@ fn all_due(log: &Range<i64>) -> Standings {
         // A leader that finds fewer waiting records than are stored counts the others as lost.
         is_read_committed: true,
         spans: vec![span],
+        parked: Vec::new(),
     }
 }
 

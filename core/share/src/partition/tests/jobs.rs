@@ -1,5 +1,6 @@
 //! Delay, order by key and cancellation, on real batches and with what the writes leave stored.
 
+mod backlog;
 mod random;
 
 use std::collections::BTreeMap;
@@ -9,6 +10,7 @@ use chronik_model::batch::{BatchBuilder, BatchSpec};
 use chronik_model::rng::Rng;
 
 use super::*;
+use crate::state::{decode_progress, encode_progress};
 use crate::window::Window;
 
 const MONTH_MS: i64 = 30 * 86_400_000;
@@ -26,6 +28,8 @@ struct Queue {
     stored_start: Offset,
     stored: BTreeMap<i64, StoredRange>,
     supplement: Supplement,
+    /// At feature version 4: the records at which a key is parked, and those of a lot.
+    sizes: Option<(usize, u16)>,
 }
 
 impl Queue {
@@ -41,7 +45,13 @@ impl Queue {
             stored_start: Offset::ZERO,
             stored: BTreeMap::new(),
             supplement: Supplement::default(),
+            sizes: None,
         }
+    }
+
+    fn extend(&mut self, sizes: (usize, u16)) {
+        (self.sizes, self.story.machine.sizes) = (Some(sizes), sizes);
+        self.story.machine.allow_extension(true);
     }
 
     fn configure(&mut self, change: impl FnOnce(&mut ShareConfig)) {
@@ -114,7 +124,7 @@ impl Queue {
 
     fn scan(&mut self) {
         let end = self.end();
-        for kind in [ScanKind::Due, ScanKind::New, ScanKind::Due] {
+        for kind in (ScanKind::ALL.into_iter().skip(1)).chain([ScanKind::Due, ScanKind::Sweep]) {
             while let Some(scan) = self.story.machine.next_scan(kind, self.wall_ms, end) {
                 self.show(&scan);
             }
@@ -142,7 +152,14 @@ impl Queue {
             .story
             .machine
             .write(self.now(), StateEpoch(0), LeaderEpoch(0));
+        let lots = std::mem::take(&mut self.supplement.extension.backlog.lots);
         (self.stored_start, self.supplement) = (write.start_offset, write.supplement);
+        self.supplement.extension.backlog.fill_in(lots);
+        let bytes = encode_progress(&[], &self.supplement);
+        assert_eq!(
+            decode_progress(&bytes).unwrap().1.extension,
+            self.supplement.extension
+        );
         for range in write.ranges {
             for offset in range.first.0..range.end.0 {
                 let (first, end) = (Offset(offset), Offset(offset + 1));
@@ -174,6 +191,9 @@ impl Queue {
             &ranges,
             &self.supplement,
         );
+        if let Some(sizes) = self.sizes {
+            self.extend(sizes);
+        }
     }
 
     /// Accepts all that can be had.
@@ -449,7 +469,7 @@ fn a_back_off_keeps_its_end_and_its_key_through_a_failover() {
     queue.fail_over();
     queue.pass(29);
     assert_eq!(queue.take(10), []);
-    queue.pass(5);
+    queue.pass(25);
     assert_eq!(queue.drain(), [0, 1]);
 }
 killed_by!(

@@ -133,7 +133,8 @@ impl Queue {
         }
         if let Some((_, ended)) = self.lost.last() {
             // Records that nobody saw take locks, and hold their keys.
-            since = since.max(ended.plus_ms(scene.group.lock_ms + 2 * scene.group.backoff_ms));
+            let longest_ms = *scene.group.backoff_after(i16::MAX).end();
+            since = since.max(ended.plus_ms(scene.group.lock_ms + longest_ms));
         }
         if scene.group.is_scanned() {
             let load_ms = LOAD_MS.max(scene.sight.end() * LOAD_MS_PER_RECORD);
