@@ -125,6 +125,29 @@ def test_a_person_finds_waiting_records_and_dead_letters_by_key_and_acts_on_a_ro
     assert [it["key"] for it in read_all(queue, topic)[6:]] == ["deadb", "deada", "deadc"]
 
 
+def test_a_person_runs_a_waiting_job_now_and_cancels_by_key(server: ChronikBroker, topic: str, visit):
+    queue = Queue(server.bootstrap, topic, settings={DELAY: 0, "chronik.share.order": "key"})
+    schedule(queue, [now_ms() + 50 * MINUTE_MS] * 4, [b"ada", b"bob", b"cat", b"bob"])
+    member = Member(queue)
+    member.fetch()
+    wait_figures(queue, waiting=4)
+    person = visit(server, f"groups/{queue.group}")
+    for button in (f"Run now {topic} 0:2", "Preview", "Run these records now"):
+        person.click(button)
+    person.sees("1 record: due now.")
+    assert member.take() == [(2, 2, 1)]
+    person.click("Cancel records")
+    person.dialog.get_by_label("Select by").select_option("key")
+    person.dialog.get_by_role("textbox", name="Key").fill("bob")
+    person.click("Preview")
+    person.sees("2 records: would be cancelled.", person.dialog)
+    person.check_page()
+    person.click("Cancel these records")
+    expect(person.rows("Waiting records")).to_have_text([re.compile("ada")])
+    person.check_both_widths()
+    Api(server).ask("POST", f"topics/{topic}/partitions", {"partitions": 2}, status=409)
+
+
 def test_each_dead_letter_goes_back_to_its_own_topic(server: ChronikBroker, topic: str):
     queue, sms = with_dead_letters(server, topic, {"errors.deadletterqueue.copy.record.enable": "true"}), f"{topic}-sms"
     run(queue, "topic", "create", sms, "--partitions", 3)

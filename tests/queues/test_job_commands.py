@@ -189,8 +189,8 @@ def test_cancelled_records_are_not_delivered_and_held_ones_are_refused(one_node:
     assert member.acknowledge((0, 0, ACCEPT)) == 0
     member.leave()
 
-    for offsets in ("1", "3-5", "3-5"):
-        assert "cancelled" in cancel(queue, offsets, "--execute")
+    for offsets, result in (("1", "cancelled"), ("3-5", "cancelled"), ("3-5", "finished before")):
+        assert result in cancel(queue, offsets, "--execute")
     wait_figures(queue, waiting=2, lag=0)
     with kill_and_start(one_node, queue.leader()):
         queue.configure({DELAY: -1})
@@ -214,6 +214,16 @@ def test_cancel_and_describe_reach_each_leader_through_a_forwarding_listener(clu
         assert members[-1].take(1 + index) == [(4, 4 + index, 1)]
     (group,) = json.loads(command(f"{HOST}:{port}", "group", "describe", queue.group, "--output=json").stdout)
     assert [it["held"] for it in group["partitions"]] == [1, 2, 3]
+
+
+def test_feature_version_3_cancels_offsets_and_says_what_needs_more(start_broker):
+    queue = Queue(start_broker(SMALL | QUICK | {"chronik.version.initial": "3"}).bootstrap, "t")
+    queue.produce(3)
+    run(queue, "group", "reset-offsets", queue.group, "--share", "--topic", "t", "--to-earliest", "--execute")
+    assert "cancelled, or finished before" in cancel(queue, "1", "--execute")
+    for verb in ("cancel", "run-now"):
+        assert "--finalize" in run(queue, "group", verb, queue.group, "--topic=t", "--key=k", status=1).stderr
+    assert Member(queue).take() == [(0, 0, 1), (2, 2, 1)]
 
 
 def test_cancel_names_the_feature_version_that_it_needs(start_broker):

@@ -316,9 +316,10 @@ def test_an_export_names_the_settings_that_it_lacks(start_broker) -> None:
     output_of(at, "topic", "create", "a", "b")
     output_of(at, "config", "set", "--topic=b", "retention.ms=5")
     output_of(at, "config", "set", "--group=workers", "share.auto.offset.reset=earliest")
+    output_of(at, "config", "set", "--client-metrics=all", "metrics=*")
     notes = command(at, "export", status=0).stderr
     assert "cleanup.policy=compact (2 topics), retention.ms=-1 (1 topic)" in notes
-    assert "group settings of workers" in notes
+    assert "client-metrics settings of all" in notes and "workers" not in notes
 
 
 def test_a_plan_warns_and_counts_as_the_other_commands_do(site: Site) -> None:
