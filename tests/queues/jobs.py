@@ -30,7 +30,7 @@ class Stored(NamedTuple):
 
 
 def backoff(ms: int) -> dict[str, object]:
-    """The settings for one that neither doubles nor has jitter."""
+    """The settings for one that does not double. Jitter adds up to a fifth."""
     return {"chronik.share.redelivery.backoff.ms": ms, "chronik.share.redelivery.backoff.max.ms": ms}
 
 

@@ -33,7 +33,7 @@ def test_a_back_off_keeps_its_end_over_kills(new_broker, topic: str) -> None:
     member = Member(queue)
     assert get(member) == {0: 1} and member.acknowledge((0, 0, RELEASE)) == 0
 
-    for minutes, is_over in [(50, False), (61, True)]:
+    for minutes, is_over in [(50, False), (73, True)]:
         broker.kill9()
         set_clock(broker, minutes * 60)
         broker.start()

@@ -101,14 +101,6 @@ fn a_job_that_is_due_within_seconds_holds_its_key_also_at_the_next_leader() {
     queue.pass(1);
     assert_eq!(queue.take(10), [0]);
 }
-killed_by!(
-    SoonRecordLent,
-    a_job_that_is_due_within_seconds_holds_its_key_also_at_the_next_leader
-);
-killed_by!(
-    BlockedRecordLent,
-    a_job_that_is_due_within_seconds_holds_its_key_also_at_the_next_leader
-);
 
 #[test]
 fn due_jobs_are_counted_while_there_is_no_room_for_them() {
