@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import Producer, TopicPartition
+from confluent_kafka.admin import NewTopic
 
 from backup.backups import produce
 from remote.fake_s3 import URL, FakeS3, full, sound
@@ -13,6 +14,7 @@ from remote.remotes import (
     LAST_UPLOADED,
     LOCAL_START,
     TIERED,
+    answer_at,
     configure,
     edge,
     remote,
@@ -23,8 +25,12 @@ from remote.remotes import (
     with_bucket,
 )
 from support.admin import create_topic
+from support.batches import CONTROL, HEADER, now_ms
 from support.clusters import Cluster
-from support.deadline import PATIENCE_S, Deadline, watch
+from support.commands import command
+from support.deadline import PATIENCE_S, Deadline, wait_until, watch
+from support.harness import Broker
+from support.producing import write_records
 from support.reading import consumer
 
 pytestmark = pytest.mark.chronik_only
@@ -101,6 +107,62 @@ def test_transactions_that_span_objects_and_tiers_are_read_as_they_ended(started
     new = started(URL, TRANSACTIONS)
     remote("recover", URL, brokers=new.bootstrap)
     assert_reads(new.bootstrap, visible)
+
+
+def leave_marker_behind(bootstrap: str, writer: Writer) -> tuple[Writer, int]:
+    """Aborts a transaction behind the first record of an open one, where uploads end. Returns that one and its offset."""
+    holder = Writer(bootstrap, "holder")
+    holder.write(bytes(2_000))
+    for _ in range(30):
+        writer.write(bytes(500_000))
+    writer.end(False)
+    return holder, min(holder.open)
+
+
+def wait_marker_at_end(broker: Broker) -> None:
+    def last_attributes() -> int:
+        end = edge(broker, "orders", -1)
+        batches = answer_at(broker, "orders", end - 1)[1] if end else []
+        return HEADER.unpack_from(batches[-1])[5] if batches else 0
+
+    watch("a marker at the end of the log", last_attributes, lambda it: it & CONTROL)
+
+
+def test_a_new_replica_that_is_elected_before_it_has_a_marker_writes_it(cluster: Cluster, tmp_path: Path):
+    cluster.start(with_bucket(tmp_path) | TRANSACTIONS)
+    old, new, other = cluster.nodes
+    settings = {"segment.bytes": "1024", "min.insync.replicas": "1", "leader.replication.throttled.replicas": "*"}
+    cluster.create(NewTopic("orders", 1, replica_assignment=[[old.node_id, new.node_id]], config=TIERED | settings))
+    cluster.wait_healed("orders")
+    configure(old.bootstrap, "--broker", str(old.node_id), "leader.replication.throttled.rate=1")
+    new.stop()
+    writer = Writer(old.bootstrap, "aborted")
+    writer.write(bytes(2_000))
+    _holder, head_end = leave_marker_behind(old.bootstrap, writer)
+    wait_edge(old, "orders", LOCAL_START, head_end)
+    new.start()
+    wait_until("the base", PATIENCE_S, lambda: "as the bucket has the records" in new.stderr())
+    old.kill9()
+    cluster.wait_for("orders", "no leader", lambda it: it.leader < 0)
+    elect = lambda: command(other.bootstrap, "cluster", "elect", "--topic=orders", "--accept-data-loss")
+    watch("an election", elect, lambda done: done.returncode == 0)
+    wait_marker_at_end(new)
+
+
+def test_a_recovery_of_uploads_of_feature_version_1_finds_a_transaction_behind_old_records(started, tmp_path: Path):
+    broker = started(tmp_path, TRANSACTIONS | {"chronik.version.initial": "1"})
+    create_topic(broker.bootstrap, "orders", 1, TIERED)
+    writer = Writer(broker.bootstrap, "aborted")
+    writer.write(b"first")
+    for count, timestamp in ((100, now_ms() - 7_200_000), (4, now_ms())):
+        write_records(broker.bootstrap, "orders", [{"value": bytes(500_000), "timestamp": timestamp}] * count)
+    _holder, head_end = leave_marker_behind(broker.bootstrap, writer)
+    wait_edge(broker, "orders", LAST_UPLOADED, head_end - 1)
+    watch("the catalog", lambda: edge(broker, "orders", LOCAL_START), lambda it: it > head_end - 4)
+    broker.kill9()
+    new = started(tmp_path, TRANSACTIONS)
+    remote("recover", tmp_path, brokers=new.bootstrap)
+    new.wait_for_line("the markers of 1 transactions")
 
 
 def test_a_transaction_that_hangs_holds_the_uploads_of_its_partition_back(started, tmp_path: Path):

@@ -5,10 +5,12 @@ import os
 import pytest
 
 from support import raw, wire
-from support.admin import create_topic
+from support.admin import create_topic, set_config
 from support.batches import batch_of
-from support.deadline import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 from support.proc import memory_mib
+from support.producing import write_records
+from support.reading import read_topic
 
 pytestmark = pytest.mark.chronik_only
 
@@ -31,6 +33,25 @@ def test_a_compacted_topic_refuses_a_batch_that_compaction_could_not_read(start_
             return raw.produce(connection, topic, 0, batch.encode())
 
     assert [code_for(65), code_for(20)] == [MESSAGE_TOO_LARGE, 0]
+
+
+def test_a_tombstone_deletes_a_key_of_a_large_batch_that_is_stored_already(start_broker, topic: str):
+    broker = start_broker(BUDGET | {"log.cleaner.backoff.ms": "10"})
+    create_topic(broker.bootstrap, topic, 1, {"segment.bytes": "1000000", "segment.ms": "1"})
+    large = b"".join(os.urandom(2_000).ljust(MIB) for _ in range(65))
+    batch = batch_of([b"stays", large], keys=(b"kept", b"deleted"), compressed=True)
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+        assert raw.produce(connection, topic, 0, batch.encode()) == 0
+    compacted = {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "1"}
+    set_config(broker.bootstrap, topic, dict(compacted))
+    write_records(broker.bootstrap, topic, [{"key": "deleted", "value": None}])
+
+    def is_gone() -> bool:
+        write_records(broker.bootstrap, topic, [{"key": "later", "value": "v"}])
+        found = {it.key(): it.value() for it in read_topic(broker.bootstrap, topic)}
+        return found == {b"kept": b"stays", b"later": b"v"}
+
+    wait_until("the removal of the key", PATIENCE_S, is_gone)
 
 
 def test_an_oversized_batch_is_refused_without_being_held_in_memory(start_broker):
