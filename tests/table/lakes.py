@@ -15,7 +15,7 @@ import fastavro
 
 from schemas.registries import register
 from support.admin import create_topic
-from support.commands import command, output_of
+from support.commands import command, json_of, output_of
 from support.deadline import watch
 from support.harness import HOST, SMALL, ChronikBroker
 from support.producing import Record, write_records
@@ -64,6 +64,19 @@ class Lake:
         self.write(topic, records)
         return self.settle(topic)
 
+    def commit_accepting(self, topic: str, records: Iterable[Record]) -> list[str]:
+        """The same, and accepts each stop on the way. Returns what was accepted, and then the changes in the status."""
+        self.write(topic, records)
+        accepted: list[str] = []
+
+        def look() -> Row:
+            status = self.status(topic)
+            if status.get("state") == "stopped" and "has stopped" in self.run("table", "accept", topic, "--dry-run"):
+                accepted.extend(json_of(self.bootstrap, "table", "accept", topic)["changes"])
+            return status
+
+        return accepted + self._settle(topic, look)["changes"]
+
     def register(self, topic: str, schema: Any, kind: str = "AVRO") -> bytes:
         """The prefix of the values that have this schema."""
         text = schema if kind == "PROTOBUF" else json.dumps(schema)
@@ -90,11 +103,14 @@ class Lake:
 
     def settle(self, topic: str) -> Row:
         """The status, once the writer has seen that the table lacks nothing of what the topic has now."""
+        return self._settle(topic, lambda: self.status(topic))
+
+    def _settle(self, topic: str, status: Callable[[], Row]) -> Row:
         # The lag of a new table counts from its creation, which must therefore lie before the time to compare with.
-        watch(f"the writer of {topic}", lambda: self.status(topic), lambda it: it.get("state") == "writing")
+        watch(f"the writer of {topic}", status, lambda it: it.get("state") == "writing")
         began_ms = now_ms()
         is_complete = lambda it: it[1].get("state") == "writing" and it[0] - it[1]["lag_ms"] > began_ms
-        return watch(f"the table of {topic}", lambda: (now_ms(), self.status(topic)), is_complete)[1]
+        return watch(f"the table of {topic}", lambda: (now_ms(), status()), is_complete)[1]
 
     def wait_trouble(self, topic: str, state: str, words: str) -> Row:
         has_it = lambda it: it.get("state") == state and words in it["reason"]

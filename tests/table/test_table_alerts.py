@@ -31,7 +31,7 @@ def firing(minute: int, **topics: str) -> Row:
 
 
 def test_each_alert_fires_for_its_trouble_alone(lake: Lake, tmp_path: Path) -> None:
-    for topic in ("sound", "stopped", "gap", "split"):
+    for topic in ("sound", "stopped", "gap", "renamed"):
         lake.create(topic)
         lake.commit(topic, [lake.avro(topic, record(n="int"))({"n": 1})])
     before = scrape(lake.broker)
@@ -43,7 +43,9 @@ def test_each_alert_fires_for_its_trouble_alone(lake: Lake, tmp_path: Path) -> N
     delete_records(lake.bootstrap, TopicPartition("gap", 0, 6))
     set_config(lake.bootstrap, "gap", TABLE)
     lake.settle("gap")
-    lake.commit("split", [lake.avro("split", record(n="double"))({"n": 1.5})])
+    schema = record(m="int")
+    schema["fields"][0]["aliases"] = ["n"]
+    lake.commit("renamed", [lake.avro("renamed", schema)({"m": 2})])
     lake.wait_trouble("stopped", "stopped", "mode append")
     after = scrape(lake.broker)
 
@@ -53,8 +55,8 @@ def test_each_alert_fires_for_its_trouble_alone(lake: Lake, tmp_path: Path) -> N
     series = [{"series": it, "values": values(it)} for it in {*before, *after} if it.startswith("chronik_table_")]
     expected = [
         firing(MINUTES - 1),
-        firing(MINUTES + 11, NotWritten="stopped", MissesRecords="gap", ColumnsChanged="split"),
-        firing(2 * MINUTES - 1, NotWritten="stopped", ColumnsChanged="split"),
+        firing(MINUTES + 11, NotWritten="stopped", MissesRecords="gap", ColumnsChanged="renamed"),
+        firing(2 * MINUTES - 1, NotWritten="stopped", ColumnsChanged="renamed"),
     ]
     test = {"interval": "1m", "input_series": series, "promql_expr_test": expected}
     (tmp_path / "test").write_text(json.dumps({"rule_files": [str(MONITORING / "alerts.yml")], "tests": [test]}))

@@ -67,7 +67,7 @@ def test_avro_columns_are_added_widened_and_known_by_their_aliases(lake: Lake) -
     schema["fields"][-1]["aliases"] = ["old"]
     wide = {"n": 2**40, "x": 0.1, "price": Decimal(-(10**25))}
     second = lake.avro("t", schema)(wide | {"code": "c", "N": 3, "_kafka": 4, "new": "b"})
-    lake.commit("t", [first(old), second, first(old), lake.avro("t", record(new="string"))({"new": "c"})])
+    lake.commit_accepting("t", [first(old), second, first(old), lake.avro("t", record(new="string"))({"new": "c"})])
 
     types = {"n": "long", "x": "double", "price": "decimal(30, 2)", "code": "int", "new": "string", "gone": "boolean"}
     assert types_of(lake, "t") == types | {"code_2": "string", "N_2": "int", "_kafka_2": "int"}
@@ -83,7 +83,7 @@ def test_protobuf_columns_are_known_by_their_numbers(lake: Lake) -> None:
     prefix = lambda text: lake.register("t", f'syntax = "proto3"; {text}', "PROTOBUF")
     first = prefix("message A { int32 a = 1; uint32 b = 2; } message B { int32 other = 1; }")
     second = prefix("message A { oneof o { int32 renamed = 1; uint64 big = 4; } uint32 b = 3; }")
-    lake.commit("t", [first + b"\0\x08\x01\x10\x02", second + b"\0\x08\x03\x18\x04", first + b"\x02\x02\x08\x05"])
+    lake.commit_accepting("t", [first + b"\0\x08\x01\x10\x02", second + b"\0\x08\x03\x18\x04", first + b"\x02\x02\x08\x05"])
     assert types_of(lake, "t") == {
         "renamed": "int",
         "b": "long",
@@ -134,7 +134,7 @@ def test_plain_json_waits_for_its_schema_and_loses_no_property(lake: Lake) -> No
     lake.register("t", {"type": "object", "properties": properties}, "JSON")
     assert lake.settle("t")["rejected_records"] == 3
     lake.register("t", {"type": "object", "properties": properties | {"more": {"type": "object"}}}, "JSON")
-    lake.commit("t", [json.dumps({"more": {"any": 1}})])
+    lake.commit_accepting("t", [json.dumps({"more": {"any": 1}})])
     first, half, *_, last = lake.rows("t")
     assert (first["n"], first["a_b"], first["_other"], last["more"]) == (2, "x", '{"more":[1]}', '{"any":1}')
     assert (half["a_b"], half["_kafka"]["error"]) == ("half", "n: the value does not fit the type long")

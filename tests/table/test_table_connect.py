@@ -50,7 +50,7 @@ CASES: list[tuple[str, str, Row | None, Any, Any]] = [
     (CONNECT + "Decimal", "bytes", {"scale": "0", "connect.decimal.precision": "78"}, twos(10**70), str(10**70)),
     (VARIABLE, "record", None, {"scale": 3, "value": twos(-12_345)}, Decimal("-12.345")),
     (VARIABLE, "record", None, {"scale": -2, "value": twos(7)}, Decimal(700)),
-    (VARIABLE, "record", None, {"scale": 50, "value": twos(-2 * 10**50 // 3)}, Decimal("-0.666666666666666667")),
+    (VARIABLE, "record", None, {"scale": 50, "value": twos(-667 * 10**32)}, Decimal("-667e-18")),
 ]
 CELLS = {f"c{index}": it[4] for index, it in enumerate(CASES)}
 PLAIN = {f"c{index}": it[3] for index, it in enumerate(CASES)}
@@ -121,11 +121,11 @@ def test_a_dropped_column_gives_the_next_its_number_in_protobuf(lake: Lake) -> N
     assert present(lake, "t") == [{"id": 1, "grams": 100, "cents": 7}, {"id": 2, "cents": 8}]
 
 
-def test_a_field_that_may_be_renamed_is_a_change(lake: Lake) -> None:
+def test_a_field_that_may_be_renamed_stops_the_table(lake: Lake) -> None:
     lake.create("t")
     old, new = (proto(lake, "t", f"message Value {{ int32 id = 1; int32 {it} = 2; }}") for it in ("price", "cents"))
-    status = lake.commit("t", [old + b"\0\x08\x01\x10\x07", new + b"\0\x08\x02\x10\x08"])
-    assert ["price went as cents came" in it for it in status["changes"]] == [True]
+    lake.write("t", [old + b"\0\x08\x01\x10\x07", new + b"\0\x08\x02\x10\x08"])
+    lake.wait_trouble("t", "stopped", "price went as cents came")
 
 
 def test_milliseconds_and_microseconds_give_one_column(lake: Lake) -> None:

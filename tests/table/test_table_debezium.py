@@ -237,5 +237,5 @@ def test_change_events_in_avro_with_tombstones_and_a_truncation(lake: Lake) -> N
     lake.commit("t", [event(2, "d"), {"key": "2"}])
     assert lake.values("t") == [{"id": 1, "version": 2}]
     assert lake.commit("t", [event(1, "d")])["files"] == 0
-    lake.commit("t", [event(None, "t"), event(1, "c", 1) | {"key": None}])
+    lake.commit_accepting("t", [event(None, "t"), event(1, "c", 1) | {"key": None}])
     assert [it["_kafka"]["error"] for it in lake.rows("t")] == ["the record has no key"]

@@ -22,7 +22,6 @@ from google.protobuf.descriptor_pb2 import FieldDescriptorProto, FileDescriptorP
 from schemas.registries import call
 from schemas.schema_driver import SEED
 from support.admin import set_config
-from support.commands import json_of
 from table.engines import DuckDb
 from table.lakes import Lake, Row
 
@@ -239,7 +238,7 @@ def draw(lake: Lake, topic: str, history: History) -> list[bytes]:
 
 
 @pytest.mark.parametrize("form", [Avro(), Protobuf(), ClosedJson(), OpenJson()], ids=lambda it: type(it).__name__)
-def test_a_query_by_the_newest_name_is_right_or_the_status_names_the_split(lake: Lake, form: Any) -> None:
+def test_a_query_by_the_newest_name_is_right_or_the_table_has_stopped_for_the_split(lake: Lake, form: Any) -> None:
     rng, duckdb, compared, splits = random.Random(SEED), DuckDb(lake), 0, 0
     for topic in (f"t{it}" for it in range(HISTORIES)):
         history = History(rng, form)
@@ -253,16 +252,15 @@ def test_a_query_by_the_newest_name_is_right_or_the_status_names_the_split(lake:
         payloads = [form.encode(it, history.value(newest if is_early else it)) for _, it in written]
         records = [prefix + it for (prefix, _), it in zip(written, payloads, strict=True)]
         lake.create(topic)
-        lake.commit(topic, records[: (cut := rng.randint(1, len(records) - 1))])
+        changes = lake.commit_accepting(topic, records[: (cut := rng.randint(1, len(records) - 1))])
         # A new writer knows only what the table says.
         set_config(lake.bootstrap, topic, {"chronik.table.lag.ms": "99"})
-        status = lake.commit(topic, records[cut:])
+        changes += lake.commit_accepting(topic, records[cut:])
+        status = lake.settle(topic)
         set_config(lake.bootstrap, topic, {"chronik.table.enable": None})
 
         about = f"seed {SEED}, {topic}:\n" + "\n".join(form.text(it) for _, it in written) + f"\n{status}"
-        changes = status.get("changes", [])
-        if status.get("change_count", 0) > len(changes):
-            changes = json_of(lake.bootstrap, "table", "accept", topic, "--dry-run")["changes"]
+        assert all("was renamed to" in it for it in status["changes"]), about
         named = set(re.findall(r"the field (\w+) is ", " ".join(changes)))
         assert named <= history.doubtful_names() and status["rejected_records"] == 0, about
         decoded = [form.decode(version, newest, it) for (_, version), it in zip(written, payloads, strict=True)]

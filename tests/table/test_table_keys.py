@@ -18,7 +18,6 @@ import pytest
 from remote.fake_s3 import FakeS3, Request
 from schemas.registries import call, register
 from support.admin import set_config
-from support.commands import said_by
 from support.deadline import PATIENCE_S, wait_until
 from support.proc import io_bytes, memory_mib
 from support.producing import new_producer
@@ -80,10 +79,10 @@ def test_a_key_keeps_its_row_when_its_schema_changes(lake: Lake, change: str) ->
     old, new = key_makers(lake, change)
     lake.create("t", UPSERT)
     lake.commit("t", [{"key": old(it), "value": f"old {it}"} for it in (1, 2, 3, 4)])
-    lake.commit("t", [{"key": new(1), "value": "new 1"}, {"key": new(2), "value": None}])
+    accepted = lake.commit_accepting("t", [{"key": new(1), "value": "new 1"}, {"key": new(2), "value": None}])
     lake.broker.restart()
-    status = lake.commit("t", [{"key": new(3), "value": "new 3"}])
-    assert ["fields id and number" in it for it in status["changes"]] == [True] * (change == "renamed")
+    lake.commit("t", [{"key": new(3), "value": "new 3"}])
+    assert ["fields id and number" in it for it in accepted] == [True] * (change == "renamed")
     assert texts(lake) == [b"new 1", b"new 3", b"old 4"]
 
 
@@ -91,8 +90,10 @@ def test_keys_of_other_records_and_numbers_that_look_framed_stay_apart(lake: Lak
     user, order = (avro_key(lake, record(name, id="int")) for name in ("User", "Order"))
     keys = [user(id=1), order(id=1), *((it << 24).to_bytes(8, "big") for it in (0, 1, 2, 99))]
     lake.create("t", UPSERT)
-    status = lake.commit("t", [{"key": it, "value": "v"} for it in keys * 2])
-    assert status["changes"] == ["keys of the records `Order` and `User` never replace each other"]
+    assert lake.commit_accepting("t", [{"key": it, "value": "v"} for it in keys * 2]) == [
+        "keys of the records `Order` and `User` never replace each other",
+        "a key can not be decoded, so it may miss its row",
+    ]
     assert [it[2] for it in raw(lake.rows("t"))] == keys
 
 
@@ -113,7 +114,8 @@ def test_keys_that_can_not_be_compared_stop_the_table(lake: Lake) -> None:
     lake.write("t", [{"key": new(id=1, region="eu"), "value": "new"}])
     status = lake.wait_trouble("t", "stopped", "from number to (id number, region text)")
     assert texts(lake) == [b"old"]
-    lake.follow(status, "continue")
+    assert "chronik table accept t" in status["advice"]
+    lake.run("table", "continue", "t", "--from", "table")
     lake.settle("t")
     lake.broker.restart()
     lake.commit("t", [{"key": new(id=1, region="eu"), "value": "newer"}])
@@ -134,19 +136,16 @@ def test_a_key_whose_parts_mean_something_else_stops_the_table(lake: Lake, chang
 
 
 @pytest.mark.parametrize("message", ["Key", "ConnectDefault1"])
-def test_a_key_that_moves_to_another_column_is_told_with_the_first_row_that_it_replaces(
-    lake: Lake, message: str
-) -> None:
+def test_a_key_that_moves_to_another_column_stops_the_table(lake: Lake, message: str) -> None:
     """Connect's converter gives either column the number 1."""
     schemas = (f'syntax = "proto3"; message {message} {{ int32 {it} = 1; }}' for it in ("id", "code"))
     old, new = (prefix(lake, it, "PROTOBUF") + b"\0\x08\x01" for it in schemas)
     lake.create("t", UPSERT)
     lake.commit("t", [{"key": old, "value": "old"}])
     lake.broker.restart()
-    lake.commit("t", [{"key": new, "value": "new"}])
-    lake.broker.restart()
-    (change,) = lake.settle("t")["changes"]
-    assert "fields code and id replace each other" in change and change in lake.findings()[0]["message"]
+    lake.write("t", [{"key": new, "value": "new"}])
+    lake.wait_trouble("t", "stopped", "fields code and id replace each other")
+    assert texts(lake) == [b"old"]
 
 
 def test_a_key_keeps_its_row_when_its_schema_comes_late(lake: Lake) -> None:
@@ -168,12 +167,11 @@ def test_a_table_that_has_compared_bytes_loses_its_doubled_rows(lake: Lake) -> N
     wait_until("one row", PATIENCE_S, lambda: texts(lake) == [b"new"])
 
 
-def test_a_topic_that_grows_warns_and_its_table_keeps_the_newest_values(lake: Lake) -> None:
+def test_the_table_of_a_topic_that_grows_keeps_the_newest_values(lake: Lake) -> None:
     lake.create("t", UPSERT | OFF, partitions=2)
     lake.write("t", numbered(0, 100, keys=100))
     set_config(lake.bootstrap, "t", TABLE)
-    assert "upsert table" in said_by(lake.bootstrap, "topic", "alter", "t", "--partitions", "3", status=3)
-    lake.run("topic", "alter", "t", "--partitions", "3", "--yes")
+    lake.run("topic", "alter", "t", "--partitions", "3")
     assert len(lake.rows("t")) == 100
     set_config(lake.bootstrap, "t", OFF)
     lake.run("table", "drop", "t")
@@ -181,7 +179,6 @@ def test_a_topic_that_grows_warns_and_its_table_keeps_the_newest_values(lake: La
     set_config(lake.bootstrap, "t", TABLE)
     assert lake.settle("t")["moved_keys"] > 0
     assert texts(lake) == [f"v{it}".encode() for it in range(120, 200)]
-    assert ["two partitions" in it["message"] for it in lake.findings()] == [True]
 
 
 def downloaded(requests: list[Request]) -> int:

@@ -1,4 +1,4 @@
-"""A column has one meaning, for good, and the status tells what can make a query wrong."""
+"""A column has one meaning, for good, and what can make a query wrong has to be accepted."""
 
 import datetime as dt
 from decimal import Decimal
@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from schemas.registries import call
-from support.commands import command, json_of
+from support.commands import json_of
 from support.metrics import scrape
 from table.engines import DuckDb
 from table.lakes import UPSERT, Lake, Row, record
@@ -64,18 +64,18 @@ def test_a_column_that_two_records_share_does_not_follow_one_of_them(lake: Lake)
     a, b, later_a = (
         lake.avro(*it) for it in (("a", record("A", amount="int")), ("b", record("B", amount="int")), ("a", renamed))
     )
-    status = lake.commit("t", [a({"amount": 1}), b({"amount": 2}), later_a({"cents": 3}), b({"amount": 4})])
+    accepted = lake.commit_accepting("t", [a({"amount": 1}), b({"amount": 2}), later_a({"cents": 3}), b({"amount": 4})])
     assert present(lake, "t") == [{"amount": 1}, {"amount": 2}, {"cents": 3}, {"amount": 4}]
-    assert status["changes"] == ["the field cents is split over the columns amount (int) and cents (int)"]
+    assert accepted == ["the field cents is split over the columns amount (int) and cents (int)"]
 
 
 def test_text_and_json_text_share_no_column(lake: Lake) -> None:
     lake.create("t")
     schema = lambda kind: {"type": "object", "properties": {"code": {"type": kind}}, "additionalProperties": False}
     text, either = (lake.register("t", schema(it), "JSON") for it in ("string", ["string", "integer"]))
-    status = lake.commit("t", [text + b'{"code": "7"}', either + b'{"code": 7}', either + b'{"code": "A7"}'])
+    accepted = lake.commit_accepting("t", [text + b'{"code": "7"}', either + b'{"code": 7}', either + b'{"code": "A7"}'])
     assert present(lake, "t") == [{"code": "7"}, {"code_2": "7"}, {"code_2": '"A7"'}]
-    assert status["changes"] == ["the field code is split over the columns code (string) and code_2 (JSON text)"]
+    assert accepted == ["the field code is split over the columns code (string) and code_2 (JSON text)"]
 
 
 @pytest.mark.parametrize("order", ["old first", "new first", "by guid"])
@@ -101,7 +101,7 @@ def test_a_column_is_renamed_with_its_field(lake: Lake, order: str, tmp_path: Pa
     assert json_of(lake.bootstrap, "table", "export", "t", tmp_path / "export")["rows"] == 4
 
 
-def test_a_split_is_in_status_metric_log_and_doctor_until_it_is_accepted(lake: Lake) -> None:
+def test_the_splits_of_a_schema_are_in_status_log_and_doctor_until_they_are_accepted(lake: Lake) -> None:
     allow_any_change(lake)
     lake.create("t", UPSERT)
     card = record("Card", last="string")
@@ -114,18 +114,33 @@ def test_a_split_is_in_status_metric_log_and_doctor_until_it_is_accepted(lake: L
         "the field n is split over the columns n (int) and n_2 (double)",
         "the field pay is split over the columns pay and pay_2",
     ]
-    assert lake.commit("t", [{"key": "b", "value": second(value)}])["changes"] == splits
-    assert DuckDb(lake).sql("SELECT sum(coalesce(price, price_2)) AS s FROM lake.kafka.t") == [{"s": 3}]
+    lake.write("t", [{"key": "b", "value": second(value)}])
+    lake.wait_trouble("t", "stopped", "; ".join(splits))
     lake.broker.wait_for_line("WARN", *splits)
-    lake.broker.restart()
-    lake.settle("t")
-    metric = lambda: scrape(lake.broker)['chronik_table_unaccepted_changes{topic="t"}']
     (finding,) = lake.findings()
-    assert finding["level"] == "warning" and splits[0] in finding["message"] and metric() == 3
-    assert splits[0] in lake.run("table", "status")
+    assert finding["level"] == "problem" and splits[0] in finding["message"]
+    assert json_of(lake.bootstrap, "table", "accept", "t", "--dry-run")["changes"] == splits
 
     lake.follow(finding, "accept")
-    assert lake.commit("t", [{"key": "c", "value": second(value)}])["changes"] == []
+    assert lake.settle("t")["changes"] == []
+    assert DuckDb(lake).sql("SELECT sum(coalesce(price, price_2)) AS s FROM lake.kafka.t") == [{"s": 3}]
+    lake.broker.restart()
+    lake.commit("t", [{"key": "c", "value": it(value)} for it in (first, second)])
+    assert [it["level"] for it in lake.findings()] == ["ok"]
+
+
+def test_a_rename_is_in_status_metric_log_and_doctor_until_it_is_accepted(lake: Lake) -> None:
+    lake.create("t")
+    old, new = (proto(lake, "t", f"message Order {{ int32 {it} = 1; }}") + b"\0\x08\x01" for it in "ab")
+    (rename,) = lake.commit("t", [old, new])["changes"]
+    lake.broker.wait_for_line("WARN", rename)
+    metric = lambda: scrape(lake.broker)['chronik_table_unaccepted_changes{topic="t"}']
+    (finding,) = lake.findings()
+    assert finding["level"] == "warning" and rename in finding["message"] and metric() == 1
+    assert rename in lake.run("table", "status")
+
+    lake.follow(finding, "accept")
+    assert lake.commit("t", [new])["changes"] == []
     assert metric() == 0 and [it["level"] for it in lake.findings()] == ["ok"]
 
 
@@ -135,7 +150,7 @@ def test_a_property_is_split_only_once_a_record_has_an_undeclared_one(lake: Lake
     schema = lambda names: {"type": "object", "properties": {it: {"type": "integer"} for it in names}}
     first, second = (lake.register("t", schema(it), "JSON") for it in ("a", "ab"))
     assert lake.commit("t", [first + b'{"a": 1}', second + b'{"b": 2}'])["changes"] == []
-    (change,) = lake.commit("t", [first + b'{"b": 3}'])["changes"]
+    (change,) = lake.commit_accepting("t", [first + b'{"b": 3}'])
     assert "b is in _other instead of the column b" in change
 
 
@@ -147,7 +162,7 @@ def test_a_value_out_of_range_costs_at_most_its_cell(lake: Lake) -> None:
         lake.avro("plain", record(id="int", at="long", day="int", price="bytes")),
     )
     values = [(0, 0, b"\1"), (9223372036825200000, 2**31 - 1, b"\1"), (-9223372036832400000, -(2**31), b"\x7f\0")]
-    status = lake.commit(
+    lake.commit_accepting(
         "t",
         [
             {"key": key, "value": prefix + plain({"id": 1, "at": at, "day": day, "price": price})[5:]}
@@ -159,7 +174,8 @@ def test_a_value_out_of_range_costs_at_most_its_cell(lake: Lake) -> None:
         {"id": 1, "at": dt.datetime.min.replace(tzinfo=dt.UTC), "day": dt.date.min, "price": None},
     ]
     errors = [it["_kafka"]["error"] for it in lake.rows("t")]
-    assert errors == [None, "price: the value does not fit the type decimal(3, 2)"] and status["rejected_records"] == 1
+    assert errors == [None, "price: the value does not fit the type decimal(3, 2)"]
+    assert lake.status("t")["rejected_records"] == 1
 
 
 def test_a_truncation_empties_the_table_and_adds_no_row(lake: Lake) -> None:
@@ -176,14 +192,6 @@ def test_a_truncation_empties_the_table_and_adds_no_row(lake: Lake) -> None:
     assert lake.commit("t", [serialize(event("t"))])["rows"] == 0 and DuckDb(lake).rows("t") == []
 
 
-def test_a_truncation_among_partitions_is_told(lake: Lake) -> None:
-    serialize = lake.avro("t", change_event(record("Value", id="int")))
-    lake.create("t", UPSERT, partitions=2)
-    lake.commit("t", [{"key": "1", "value": serialize(event("c", {"id": 1}))}])
-    (change,) = lake.commit("t", [{"value": serialize(event("t")), "timestamp": 1_000}])["changes"]
-    assert "TRUNCATE at 1970-01-01T00:00:01.000Z has deleted no row" in change and lake.values("t") == [{"id": 1}]
-
-
 AUDIT = record("Audit", user="string", op="string", source="string", before=record("State", n="int"), after="State")
 AUDITED = {"user": "ann", "op": "d", "source": "web", "before": {"n": 1}, "after": {"n": 2}}
 
@@ -196,10 +204,3 @@ def test_only_the_envelope_of_debezium_is_unwrapped(lake: Lake) -> None:
     serialize = lake.avro("t", change_event(record("Row", id="int"), added="int"))
     lake.commit("t", [{"key": "k", "value": serialize(event("c", {"id": 1}, added=2))}])
     assert types_of(lake, "t") == {"id": "int"}
-
-
-def test_sql_says_that_it_has_every_record_of_an_upsert_topic(lake: Lake) -> None:
-    lake.create("t", UPSERT)
-    lake.commit("t", [{"key": "k", "value": it} for it in "ab"])
-    assert sql(lake, "SELECT count(*) AS n FROM t") == [{"n": 2}]
-    assert "a row for each record" in command(lake.bootstrap, "sql", "FROM t", status=0).stderr

@@ -61,11 +61,11 @@ def test_times_and_decimals_stay_as_they_were_written_until_the_upgrade(lake: La
     lake.commit("t", [millis])
     switch(lake, server_binary())
     micros = serializer("MicroTimestamp")(value | {"at": 1_500_000})
-    assert "at (long) and at_2 (timestamp)" in lake.commit("t", [micros])["changes"][0]
+    assert "at (long) and at_2 (timestamp)" in lake.commit_accepting("t", [micros])[0]
     assert [(it["at"], it["at_2"]) for it in lake.values("t")] == [(1_500, None)] * 3 + [(None, LOCAL)]
 
     lake.run("table", "upgrade", "t")
-    changes = lake.commit("t", [millis])["changes"]
+    changes = lake.commit_accepting("t", [millis])
     first, *_, last = present(lake, "t")
     assert first == {"id": 1, "at_old": 1_500, "day_old": 2, "n_old": value["n"]}
     assert last == {"id": 1, "at": LOCAL, "day": dt.date(1970, 1, 3), "n": 7}
@@ -88,7 +88,7 @@ def test_a_column_with_two_meanings_gets_no_more_of_the_second(lake: Lake) -> No
     prefixes = [proto(lake, key, f"package {key}; message Created {{ int32 {it} = 1; }}") for key, it in fields.items()]
     lake.commit("t", records := [it + b"\0\x08\x07" for it in prefixes])
     switch(lake, server_binary())
-    assert lake.commit("t", records)["changes"] == [
+    assert lake.commit_accepting("t", records) == [
         "the field grams is split over the columns cents (int) and grams (int)"
     ]
     assert present(lake, "t") == [{"cents": 7}] * 3 + [{"grams": 7}]
