@@ -83,7 +83,9 @@ def test_protobuf_columns_are_known_by_their_numbers(lake: Lake) -> None:
     prefix = lambda text: lake.register("t", f'syntax = "proto3"; {text}', "PROTOBUF")
     first = prefix("message A { int32 a = 1; uint32 b = 2; } message B { int32 other = 1; }")
     second = prefix("message A { oneof o { int32 renamed = 1; uint64 big = 4; } uint32 b = 3; }")
-    lake.commit_accepting("t", [first + b"\0\x08\x01\x10\x02", second + b"\0\x08\x03\x18\x04", first + b"\x02\x02\x08\x05"])
+    lake.commit_accepting(
+        "t", [first + b"\0\x08\x01\x10\x02", second + b"\0\x08\x03\x18\x04", first + b"\x02\x02\x08\x05"]
+    )
     assert types_of(lake, "t") == {
         "renamed": "int",
         "b": "long",

@@ -210,7 +210,12 @@ def test_a_running_table_follows_added_partitions(lake: Lake) -> None:
 
 def test_a_key_in_two_partitions_stops_the_table_unless_their_order_is_known(lake: Lake) -> None:
     """A writer forgets nothing of the tombstone when it stops."""
-    at = lambda partition, timestamp, value: {"key": "k", "partition": partition, "timestamp": timestamp, "value": value}
+    at = lambda partition, timestamp, value: {
+        "key": "k",
+        "partition": partition,
+        "timestamp": timestamp,
+        "value": value,
+    }
     lake.create("t", UPSERT | OFF, partitions=2)
     lake.write("t", [at(0, 1, "old"), at(0, 4, None), at(1, 2, "older"), at(1, 3, None), at(1, 3, "lost")])
     set_config(lake.bootstrap, "t", TABLE)

@@ -73,7 +73,9 @@ def test_text_and_json_text_share_no_column(lake: Lake) -> None:
     lake.create("t")
     schema = lambda kind: {"type": "object", "properties": {"code": {"type": kind}}, "additionalProperties": False}
     text, either = (lake.register("t", schema(it), "JSON") for it in ("string", ["string", "integer"]))
-    accepted = lake.commit_accepting("t", [text + b'{"code": "7"}', either + b'{"code": 7}', either + b'{"code": "A7"}'])
+    accepted = lake.commit_accepting(
+        "t", [text + b'{"code": "7"}', either + b'{"code": 7}', either + b'{"code": "A7"}']
+    )
     assert present(lake, "t") == [{"code": "7"}, {"code_2": "7"}, {"code_2": '"A7"'}]
     assert accepted == ["the field code is split over the columns code (string) and code_2 (JSON text)"]
 

@@ -49,7 +49,7 @@ pub(super) const TABLES: &[Family] = &[
     ),
     gauges(
         "chronik_table_unaccepted_changes",
-        "Split or renamed columns, and other changes that can make a query wrong, until `table accept`",
+        "Renamed columns, and other changes that can make a query wrong, until `table accept`",
         TOPIC,
         |s, out| put(s, out, |it| it.change_count),
     ),
