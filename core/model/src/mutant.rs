@@ -368,7 +368,7 @@ mod chosen {
         SoonRecordLent: "with order by key, a job is lent as soon as it joins its key, seconds before it is due",
         BlockedRecordLent: "with order by key, a record is lent although an earlier one of its key is unfinished",
         ParkedKeyNotStored: "the keys whose records wait in the log stay in the leader's memory",
-        ShelfNotLoaded: "a new leader forgets the records that wait in the log for the end of a back-off",
+        SpillNotLoaded: "a new leader forgets the records that wait in the log for the end of a back-off",
         KeysNotReadAtLoad: "a new leader lends the records in flight without reading their keys",
         NewRecordsPassDueOnes: "with order by key, new records go ahead of due ones that a new leader has yet to find",
         RetentionIgnoresHold: "retention deletes records that a reader holds",

@@ -76,7 +76,7 @@ impl Shares {
         }
         if self
             .scanning(key)
-            .is_some_and(|it| it.machine.has_waiting() || it.machine.has_shelved())
+            .is_some_and(|it| it.machine.has_waiting() || it.machine.has_spilled())
         {
             self.with_waiting.insert(number);
         } else {

@@ -17,8 +17,8 @@ struct Timed {
     cancelled: Vec<Cancelled>,
     /// The cursor of the records that are not in flight yet.
     horizon_ms: Option<i64>,
-    /// The shelved offsets among those that are asked for, sorted.
-    shelved: Vec<(Span, Standing)>,
+    /// The spilled offsets among those that are asked for, sorted.
+    spilled: Vec<(Span, Standing)>,
     /// The offsets among which records are parked. Only their keys tell them from finished ones.
     parked: Spans,
 }
@@ -128,7 +128,7 @@ impl SharePartition {
     fn end_backoffs(&mut self, spans: &Spans) {
         let change = self.next_change();
         for span in spans.as_slice() {
-            self.hasten_shelved(span, change);
+            self.hasten_spilled(span, change);
             self.ranges.change(span.clone(), |range| {
                 if range.state.kind() == Some(RangeState::Delayed) {
                     (range.state, range.changed) = (State::Available, change);
@@ -180,7 +180,7 @@ impl SharePartition {
         Timed {
             parts,
             cancelled: stored.cancelled,
-            shelved: self.shelf.standings(spans),
+            spilled: self.spill.standings(spans),
             parked: Spans::from_iter(self.parked.spans()),
             horizon_ms: (self.config.delay_ms).map(|_| self.horizon_ms(wall_ms)),
         }
@@ -211,9 +211,9 @@ impl SharePartition {
             None => {
                 let (part, part_end) = locate(&timed.parts, start, |it| &it.span);
                 let (given_up, given_up_end) = locate(self.given_up.spans(), start, |it| it);
-                let (shelved, shelved_end) = locate(&timed.shelved, start, |it| &it.0);
-                if let Some((_, standing)) = shelved {
-                    return until(end.min(shelved_end), *standing, None);
+                let (spilled, spilled_end) = locate(&timed.spilled, start, |it| &it.0);
+                if let Some((_, standing)) = spilled {
+                    return until(end.min(spilled_end), *standing, None);
                 }
                 let (parked, parked_end) = locate(timed.parked.as_slice(), start, |it| it);
                 let standing = match (parked.filter(|_| cancelled.is_none()), given_up) {
@@ -221,7 +221,7 @@ impl SharePartition {
                     (None, None) => Standing::Finished,
                     (_, Some(_)) => Standing::GivenUp,
                 };
-                let end = end.min(shelved_end).min(parked_end);
+                let end = end.min(spilled_end).min(parked_end);
                 let cursor_ms = part.filter(|_| cancelled.is_none()).map(|it| it.cursor_ms);
                 return until(end.min(part_end).min(given_up_end), standing, cursor_ms);
             }

@@ -46,7 +46,7 @@ impl SharePartition {
         }
         backlog.keep(&(loaded.ranges.start()..loaded.ranges.end()));
         loaded.parked = Parked::load(backlog.keys);
-        loaded.load_shelf(now, backlog.lots);
+        loaded.load_spill(now, backlog.chunks);
         loaded.configure(config);
         loaded
     }
@@ -63,7 +63,7 @@ impl SharePartition {
             self.schedule = Schedule::load(&supplement, self.ranges.start());
             self.whole_until = self.next_change();
             self.parked.keep(&(Offset::ZERO..end));
-            self.finish_shelved(&(end..Offset(i64::MAX)), self.whole_until);
+            self.finish_spilled(&(end..Offset(i64::MAX)), self.whole_until);
         }
         self.settle();
     }
@@ -134,9 +134,9 @@ impl SharePartition {
             .map(|it| stored(now, it, self.is_lock_stored(&it.state)));
         let mut supplement = self.supplement();
         let backlog = &mut supplement.extension.backlog;
-        backlog.keeps_lots = !whole && self.has_shelved() && self.shelf.changed <= self.confirmed;
-        if !backlog.keeps_lots {
-            backlog.lots = self.shelf.stored(now);
+        backlog.keeps_chunks = !whole && self.has_spilled() && self.spill.changed <= self.confirmed;
+        if !backlog.keeps_chunks {
+            backlog.chunks = self.spill.stored(now);
         }
         StateWrite {
             state_epoch,

@@ -11,7 +11,7 @@
 //! ```
 //!
 //! With a delay, a record first waits in the `schedule`. With `order`, it is *blocked* instead of available while another
-//! record of its key is ahead. Many blocked records are `parked` in the log, and many delayed ones go to the `shelf`.
+//! record of its key is ahead. Many blocked records are `parked` in the log, and many delayed ones `spill`.
 //!
 //! The state changes at once, and nothing is rolled back. Each change that has to be stored has a number. The host writes the
 //! changes, and answers an acknowledgement when its number is confirmed.
@@ -26,7 +26,7 @@ mod parked;
 mod ranges;
 mod scan;
 mod schedule;
-mod shelf;
+mod spill;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -48,7 +48,7 @@ pub use ranges::Span;
 use ranges::{Ranges, State};
 pub use scan::{Scan, ScanKind, Seen};
 use schedule::Schedule;
-use shelf::Shelf;
+use spill::Spill;
 use verdict::{Verdict, backoff_ms};
 pub use view::{
     Acquired, BlockingKey, Counters, PartitionView, RangeState, RangeView, WaitingBlock,
@@ -70,10 +70,10 @@ pub struct SharePartition {
     /// Set if the group has order by key.
     order: Option<Order>,
     parked: Parked,
-    shelf: Shelf,
+    spill: Spill,
     /// Order knows so many records at most.
     most_keys: usize,
-    /// A key is parked with so many records in flight, and a lot has so many at most. Tests choose fewer.
+    /// A key is parked with so many records in flight, and a chunk has so many at most. Tests choose fewer.
     sizes: (usize, u16),
     /// The feature version lets it store an extension.
     is_extended: bool,
@@ -231,7 +231,7 @@ impl SharePartition {
     #[must_use]
     pub fn deadline(&self) -> Option<Mono> {
         let backoff = self.backoffs.peek().map(|it| it.0.0);
-        [self.lock_due, backoff, self.shelf.deadline()]
+        [self.lock_due, backoff, self.spill.deadline()]
             .into_iter()
             .flatten()
             .min()
@@ -239,7 +239,7 @@ impl SharePartition {
 
     /// Ends the locks and the back-offs that have run out.
     pub fn tick(&mut self, now: Mono) {
-        self.shelf.now = now;
+        self.spill.now = now;
         let is_over = |state: &State| state.until().is_some_and(|until| until <= now);
         if self.lock_due.is_some_and(|due| due <= now) {
             self.end_loaded_locks(now);
@@ -269,10 +269,10 @@ impl SharePartition {
             return;
         }
         let change = self.next_change();
-        let shelved = self.finish_shelved(&(start..log_start), change);
+        let spilled = self.finish_spilled(&(start..log_start), change);
         let expired = &mut self.counters.expired;
         let parked = self.parked.keep(&(log_start..Offset(i64::MAX)));
-        *expired = expired.saturating_add(shelved.saturating_add(parked));
+        *expired = expired.saturating_add(spilled.saturating_add(parked));
         *expired = expired.saturating_add(self.schedule.follow_log_start(log_start));
         self.ranges.extend_to(log_start);
         self.ranges.change(start..log_start, |range| {
@@ -334,20 +334,20 @@ impl SharePartition {
     /// Whether a record waits for the end of its back-off.
     #[must_use]
     pub fn has_delayed(&self) -> bool {
-        self.ranges.count(RangeState::Delayed) > 0 || self.has_shelved()
+        self.ranges.count(RangeState::Delayed) > 0 || self.has_spilled()
     }
 
     /// Whether records wait for that in the log.
     #[must_use]
-    pub fn has_shelved(&self) -> bool {
-        !self.shelf.is_empty()
+    pub fn has_spilled(&self) -> bool {
+        !self.spill.is_empty()
     }
 
     /// About what it takes for waiting records and for keys, in bytes.
     #[must_use]
     pub fn memory_bytes(&self) -> usize {
         let of_keys = self.order.as_ref().map_or(0, Order::memory_bytes);
-        self.schedule.memory_bytes() + of_keys + self.parked.bytes + self.shelf.bytes
+        self.schedule.memory_bytes() + of_keys + self.parked.bytes + self.spill.bytes
     }
 
     fn at(config: ShareConfig, start: Offset) -> Self {
@@ -357,9 +357,9 @@ impl SharePartition {
             schedule: Schedule::load(&Supplement::default(), start),
             order: None,
             parked: Parked::default(),
-            shelf: Shelf::default(),
+            spill: Spill::default(),
             most_keys: usize::MAX,
-            sizes: (parked::MOST_OF_A_KEY, crate::state::MAX_LOT),
+            sizes: (parked::MOST_OF_A_KEY, crate::state::MAX_CHUNK),
             is_extended: false,
             soon: BinaryHeap::new(),
             lock_due: None,
@@ -379,8 +379,8 @@ impl SharePartition {
     /// Ends each call that changes anything: keys go on, and the start offset moves.
     fn settle(&mut self) {
         self.review_keys();
-        self.shelve();
-        while self.unshelve() {
+        self.spill_waiting();
+        while self.reload_chunk() {
             self.review_keys();
         }
         self.schedule.shrink(self.unseen_from());
@@ -405,14 +405,14 @@ impl SharePartition {
             order.review(&mut self.ranges, self.changes);
             order.unread = order.unread.and_then(|from| {
                 let in_flight = self.ranges.unfinished_from(from).into_iter();
-                in_flight.chain(self.shelf.first_from(from)).min()
+                in_flight.chain(self.spill.first_from(from)).min()
             });
         }
     }
 
-    /// No record before it is parked or shelved.
+    /// No record before it is parked or spilled.
     fn first_in_log(&self) -> Option<Offset> {
-        (self.parked.first().into_iter().chain(self.shelf.first)).min()
+        (self.parked.first().into_iter().chain(self.spill.first)).min()
     }
 
     /// From this offset on, a scan may yet bring a record into flight although its time has passed. So cancellations are kept.

@@ -1,7 +1,7 @@
 //! Order by key. A record is available only if no lower unfinished offset has its key, and no record of that key is busy.
 //!
 //! A record is *busy* while it is held, and until its finish is confirmed. So a new leader repeats only the newest record of a
-//! key. Keys are hashes, and a load reads them from the log. It knows those of the records in flight and on the shelf.
+//! key. Keys are hashes, and a load reads them from the log. It knows those of the records in flight and spilled.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
@@ -67,7 +67,7 @@ impl Order {
         Some(if is_any_held { Offset::ZERO } else { unread })
     }
 
-    /// Takes the key of a record that is in flight or on the shelf.
+    /// Takes the key of a record that is in flight or spilled.
     pub(super) fn join(&mut self, offset: Offset, key: KeyHash, ranges: &mut Ranges) {
         if self.keys.insert(offset, key).is_none() {
             self.by_key.insert((key, offset));

@@ -27,7 +27,7 @@ pub(super) struct Ranges {
     changes: VecDeque<(u64, Span)>,
     /// The offsets that have got another state, if order by key wants to know.
     pub(super) moved: Option<Vec<Span>>,
-    /// How many offsets have become delayed or blocked, since the shelf has last looked at those.
+    /// How many offsets have become delayed or blocked, since the spill has last looked at those.
     pub(super) rested: i64,
 }
 

@@ -18,9 +18,9 @@ use super::{MAX_UNFINISHED, RangeState, SharePartition};
 const LEAD_MS: i64 = 2_000;
 /// While due records wait for room, they are counted so often.
 const COUNT_EVERY_MS: i64 = 1_000;
-/// So many stored bytes of lots and parked keys take the room of one record in flight.
+/// So many stored bytes of chunks and parked keys take the room of one record in flight.
 const BYTES_PER_RECORD: usize = 32;
-/// The keys of shelved records may take so many times the memory that the times of waiting ones may.
+/// The keys of spilled records may take so many times the memory that the times of waiting ones may.
 const KEYS_PER_TIMES: usize = 4;
 
 /// What a scan has to know of a record.
@@ -165,10 +165,10 @@ impl SharePartition {
         );
         match &scan.purpose {
             Purpose::Keys => {
-                let shelved = self.shelf.within(&(scan.span.start..end));
+                let spilled = self.spill.within(&(scan.span.start..end));
                 for record in records {
                     let is_in_flight = self.ranges.kind_at(record.offset).is_some();
-                    if is_in_flight || shelved.binary_search(&record.offset).is_ok() {
+                    if is_in_flight || spilled.binary_search(&record.offset).is_ok() {
                         self.join(record);
                     }
                 }
@@ -234,7 +234,7 @@ impl SharePartition {
         }
         self.given_up.remove(&span);
         let change = self.next_change();
-        self.finish_shelved(&span, change);
+        self.finish_spilled(&span, change);
         self.ranges.change(span, |range| {
             if !range.state.is_finished() {
                 range.finish(change);
@@ -246,8 +246,8 @@ impl SharePartition {
 
     /// How many more records may come into flight for the first time. They leave space for those that wait in the log.
     pub(super) fn room(&self) -> i64 {
-        let has_none = self.shelf.is_empty() && self.parked.is_empty();
-        let kept = if has_none { 0 } else { self.two_lots() };
+        let has_none = self.spill.is_empty() && self.parked.is_empty();
+        let kept = if has_none { 0 } else { self.two_chunks() };
         let most_keys = self.most_keys.max(MAX_UNFINISHED.into());
         let keys = most_keys.saturating_sub(self.order.as_ref().map_or(0, Order::len));
         let keys = i64::try_from(keys).unwrap_or(i64::MAX);
@@ -265,8 +265,8 @@ impl SharePartition {
     pub(super) fn space(&self) -> i64 {
         let number = |it: usize| i64::try_from(it).unwrap_or(i64::MAX);
         let remembered = number(self.order.as_ref().map_or(0, Order::len));
-        let remembered = remembered.saturating_sub_unsigned(self.shelf.records);
-        let in_log = number((self.shelf.bytes + self.parked.bytes) / BYTES_PER_RECORD);
+        let remembered = remembered.saturating_sub_unsigned(self.spill.records);
+        let in_log = number((self.spill.bytes + self.parked.bytes) / BYTES_PER_RECORD);
         (i64::from(MAX_UNFINISHED) - in_log)
             .saturating_sub(self.ranges.unfinished().max(remembered))
     }
@@ -360,7 +360,7 @@ impl SharePartition {
         let end = self.ranges.end();
         if let Some((order, unread)) = self.order.as_ref().and_then(|it| Some((it, it.unread?))) {
             // Only a restore can bring more records into flight than a partition may have.
-            let has_room = (order.len() as u64) < self.shelf.records + u64::from(MAX_UNFINISHED);
+            let has_room = (order.len() as u64) < self.spill.records + u64::from(MAX_UNFINISHED);
             return has_room.then_some((unread..end, Purpose::Keys));
         }
         self.follow_clock(wall_ms);

@@ -45,7 +45,7 @@ pub struct PartitionView {
     pub counters: Counters,
     /// Why the last dead letter could not be written, until one is.
     pub dead_letter_error: Option<Arc<str>>,
-    /// The waiting, cancelled and lost records, as the next write stores them, but without the lots.
+    /// The waiting, cancelled and lost records, as the next write stores them, but without the chunks.
     pub supplement: Supplement,
     /// The blocks in which the next 100 records become due, by their earliest. After a load, some are not known yet.
     pub next_blocks: Vec<WaitingBlock>,
@@ -155,14 +155,14 @@ impl SharePartition {
             })
         });
         let (start, end) = (self.ranges.start(), self.ranges.end());
-        let (supplement, (delayed, behind)) = (self.supplement(), self.shelf.counts());
+        let (supplement, (delayed, behind)) = (self.supplement(), self.spill.counts());
         PartitionView {
             start,
             end,
             delayed_in_log: delayed,
             blocked_in_log: behind.saturating_add(supplement.extension.backlog.records()),
             first_in_log: self.first_in_log(),
-            is_full: !self.shelf.is_empty() && self.free_locks() > 0 && self.room() <= 0,
+            is_full: !self.spill.is_empty() && self.free_locks() > 0 && self.room() <= 0,
             finished: (end.since(start) - self.ranges.unfinished()).unsigned_abs(),
             ranges: ranges.collect(),
             counters: self.counters,

@@ -5,7 +5,7 @@ use chronik_model::codec::own::{Reader, Writer};
 use chronik_model::codec::wire::WireError;
 use chronik_model::codec::{Decode, Encode};
 
-use super::{Lot, MAX_STRETCHES, Stretch};
+use super::{Chunk, MAX_STRETCHES, Stretch};
 use crate::partition::Span;
 
 /// The records of a share-partition that wait in the log for their key, for the end of a back-off, or for room.
@@ -14,9 +14,9 @@ pub struct Backlog {
     /// The keys whose records come into flight only as the earlier ones are finished.
     pub keys: Vec<ParkedKey>,
     /// Records in a back-off, and those behind them.
-    pub lots: Vec<Lot>,
-    /// In a write or an update: the lots are left out, because they are those that are stored.
-    pub keeps_lots: bool,
+    pub chunks: Vec<Chunk>,
+    /// In a write or an update: the chunks are left out, because they are those that are stored.
+    pub keeps_chunks: bool,
     /// How many of the waiting records were due at the last count.
     pub due: u64,
 }
@@ -55,33 +55,33 @@ pub struct Part {
 }
 
 impl Backlog {
-    /// The offsets that have all records of its keys and lots; `None` without any.
+    /// The offsets that have all records of its keys and chunks; `None` without any.
     #[must_use]
     pub fn span(&self) -> Option<Span> {
         let parts = self.keys.iter().flat_map(ParkedKey::parts);
         let spans = parts.map(|it| it.span.clone());
-        let spans = spans.chain(self.lots.iter().map(|it| it.span().clone()));
+        let spans = spans.chain(self.chunks.iter().map(|it| it.span().clone()));
         spans.reduce(|a, b| a.start.min(b.start)..a.end.max(b.end))
     }
 
-    /// How many records its keys and lots have.
+    /// How many records its keys and chunks have.
     #[must_use]
     pub fn records(&self) -> u64 {
         let of_keys = self.keys.iter().map(ParkedKey::records);
-        (of_keys.chain(self.lots.iter().map(Lot::records))).fold(0, u64::saturating_add)
+        (of_keys.chain(self.chunks.iter().map(Chunk::records))).fold(0, u64::saturating_add)
     }
 
-    /// About what its keys and lots take when they are stored.
+    /// About what its keys and chunks take when they are stored.
     #[must_use]
     pub fn bytes(&self) -> usize {
         let of_keys = self.keys.iter().map(ParkedKey::bytes);
-        of_keys.chain(self.lots.iter().map(Lot::bytes)).sum()
+        of_keys.chain(self.chunks.iter().map(Chunk::bytes)).sum()
     }
 
-    /// Takes the stored lots, if it has left them out.
-    pub fn fill_in(&mut self, stored: Vec<Lot>) {
-        if std::mem::take(&mut self.keeps_lots) {
-            self.lots = stored;
+    /// Takes the stored chunks, if it has left them out.
+    pub fn fill_in(&mut self, stored: Vec<Chunk>) {
+        if std::mem::take(&mut self.keeps_chunks) {
+            self.chunks = stored;
         }
     }
 
@@ -93,7 +93,7 @@ impl Backlog {
         self.keys.retain(|it| it.parts().next().is_some());
         let outside = [Offset::ZERO..span.start, span.end..Offset(i64::MAX)];
         for gone in outside {
-            self.lots.retain_mut(|it| {
+            self.chunks.retain_mut(|it| {
                 it.remove(&gone);
                 it.records() > 0
             });
@@ -173,14 +173,14 @@ impl Encode<Writer<'_>> for Backlog {
                 write_number(out, part.records.cast_signed());
             }
         }
-        out.long_length(self.lots.len());
-        for lot in &self.lots {
-            write_number(out, lot.span().start.0);
-            out.i16(lot.attempts);
-            out.i64(lot.until_ms);
-            out.bytes(lot.runs());
+        out.long_length(self.chunks.len());
+        for chunk in &self.chunks {
+            write_number(out, chunk.span().start.0);
+            out.i16(chunk.attempts);
+            out.i64(chunk.until_ms);
+            out.bytes(chunk.runs());
         }
-        out.i8(self.keeps_lots.into());
+        out.i8(self.keeps_chunks.into());
         write_number(out, self.due.cast_signed());
     }
 }
@@ -199,13 +199,13 @@ impl Decode<Reader<'_>> for Backlog {
         }
         for _ in 0..input.array_len(size_of::<i64>())? {
             let (first, attempts, until_ms) = (read_number(input)?, input.i16()?, input.i64()?);
-            let lot = Lot::of_runs(Offset(first), &input.bytes()?, attempts, until_ms);
-            found.lots.push(lot.ok_or(WireError::InvalidValue {
-                field: "lot",
+            let chunk = Chunk::of_runs(Offset(first), &input.bytes()?, attempts, until_ms);
+            found.chunks.push(chunk.ok_or(WireError::InvalidValue {
+                field: "chunk",
                 value: attempts.into(),
             })?);
         }
-        found.keeps_lots = input.i8()? != 0;
+        found.keeps_chunks = input.i8()? != 0;
         found.due = read_number(input)?.unsigned_abs();
         Ok(found)
     }

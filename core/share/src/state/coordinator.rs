@@ -11,7 +11,7 @@ use super::ranges::{FEW_RANGES, lay_over, overlay};
 use super::record::{self, RecordType, Value};
 use super::request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};
 use super::stored::{ShareKey, StateEpoch, StoredRange, StoredState};
-use super::{FEW_CANCELLED, Lot};
+use super::{Chunk, FEW_CANCELLED};
 
 /// Most share-partitions of deleted topics that one tick removes.
 const MAX_SWEPT: usize = 1_000;
@@ -278,7 +278,7 @@ impl Entry {
         if old.has_many_cancelled() {
             state.supplement.cancelled = old.cancelled;
         }
-        (state.supplement.extension.backlog).fill_in(old.extension.backlog.lots);
+        (state.supplement.extension.backlog).fill_in(old.extension.backlog.chunks);
         self.value.sequence = update.sequence;
         self.changes = overlay(&[], &update.state.ranges, Offset::ZERO);
         Some(())
@@ -339,25 +339,25 @@ impl Entry {
         let has_risen = new.given_up > old.given_up || new.expired > old.expired;
         // Updates leave out many cancelled spans, so a change of those takes a snapshot.
         let (old_spans, new_spans) = (&state.supplement.cancelled, &write.supplement.cancelled);
-        let (old_lots, backlog) = (
-            &state.supplement.extension.backlog.lots,
+        let (old_chunks, backlog) = (
+            &state.supplement.extension.backlog.chunks,
             &write.supplement.extension.backlog,
         );
-        let has_new_lots = !backlog.keeps_lots && *old_lots != backlog.lots;
+        let has_new_chunks = !backlog.keeps_chunks && *old_chunks != backlog.chunks;
         let needs_snapshot = match old_spans.len().max(new_spans.len()) > FEW_CANCELLED {
             true => (old_spans.iter().map(|it| &it.span)).ne(new_spans.iter().map(|it| &it.span)),
-            false => state.ranges.len() <= FEW_RANGES && old_lots.is_empty(),
+            false => state.ranges.len() <= FEW_RANGES && old_chunks.is_empty(),
         };
         // Only a leader knows of waiting records. Without its supplement they would count as finished.
         if is_numbered {
-            let lots = std::mem::take(&mut state.supplement.extension.backlog.lots);
+            let chunks = std::mem::take(&mut state.supplement.extension.backlog.chunks);
             state.supplement.clone_from(&write.supplement);
-            state.supplement.extension.backlog.fill_in(lots);
+            state.supplement.extension.backlog.fill_in(chunks);
             state.supplement.losses.at_ms = if has_risen { log.wall_ms } else { old.at_ms };
         }
         (state.leader_epoch, self.value.sequence) = known.max((write.leader_epoch, sequence));
         (state.written_epoch, state.lineage) = (write.leader_epoch, write.lineage);
-        if write.whole || needs_snapshot || has_new_lots {
+        if write.whole || needs_snapshot || has_new_chunks {
             self.snapshot(log);
         } else {
             self.update(&write.ranges, log);
@@ -381,16 +381,21 @@ impl Entry {
             .cancelled
             .len()
             .saturating_sub(FEW_CANCELLED);
-        let lots = state.supplement.extension.backlog.lots.iter();
-        let of_lots = lots.map(Lot::bytes).sum::<usize>() / 10;
-        if self.changes.len() > (2 * state.ranges.len() + cancelled / 4 + of_lots).isqrt() {
+        let chunks = state.supplement.extension.backlog.chunks.iter();
+        let of_chunks = chunks.map(Chunk::bytes).sum::<usize>() / 10;
+        if self.changes.len() > (2 * state.ranges.len() + cancelled / 4 + of_chunks).isqrt() {
             return self.snapshot(log);
         }
         let backlog = &mut self.value.state.supplement.extension.backlog;
-        let lots = std::mem::take(&mut backlog.lots);
-        backlog.keeps_lots = !lots.is_empty();
+        let chunks = std::mem::take(&mut backlog.chunks);
+        backlog.keeps_chunks = !chunks.is_empty();
         log.emit(RecordType::Update, &self.value, &self.changes);
-        self.value.state.supplement.extension.backlog.fill_in(lots);
+        self.value
+            .state
+            .supplement
+            .extension
+            .backlog
+            .fill_in(chunks);
     }
 
     fn snapshot(&mut self, log: &mut Log<'_>) {

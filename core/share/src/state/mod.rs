@@ -1,10 +1,10 @@
 //! The durable state of share-partitions, and its coordinator: one machine for each partition of `__share_group_state`.
 
 mod backlog;
+mod chunk;
 mod coordinator;
 mod given_up;
 mod lineage;
-mod lot;
 mod ranges;
 mod record;
 mod request;
@@ -16,10 +16,10 @@ mod tests;
 mod wire;
 
 pub use backlog::{Backlog, Frontier, ParkedKey, Part};
+pub use chunk::{Chunk, MAX_CHUNK};
 pub use coordinator::StateCoordinator;
 pub use given_up::{GivenUp, MAX_GIVEN_UP};
 pub use lineage::Lineage;
-pub use lot::{Lot, MAX_LOT};
 pub use ranges::{decode_progress, encode_progress};
 pub use request::{StateOp, StateRequest, StateResponse, StateResult, StateWrite};
 pub use spans::Spans;

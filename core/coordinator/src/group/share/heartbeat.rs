@@ -161,8 +161,8 @@ impl ShareGroup {
         // A crash may have cut the removal of the member short.
         let bump = is_resubscribed
             || !(self.epochs.is_assigning() || self.epochs.targets().contains_key(&member_id));
-        let is_reseated = self.review_seats(&member_id);
-        if self.epochs.note_topics(step.topics) || bump || is_reseated {
+        let has_new_owners = self.review_absent(&member_id);
+        if self.epochs.note_topics(step.topics) || bump || has_new_owners {
             let mut names = self.names_without(&member_id);
             names.extend(metadata.topic_names.iter().map(String::as_str));
             let hash = metadata_hash(names.iter().copied(), step.topics);
@@ -171,14 +171,17 @@ impl ShareGroup {
             if is_resubscribed {
                 intended?;
             }
-            self.raise_epoch(step, bump || is_reseated, hash);
+            self.raise_epoch(step, bump || has_new_owners, hash);
             self.await_topics(step, &metadata.topic_names);
         }
         if let Some(change) = change {
             self.emit(step, change);
         }
         let times = *step.config.share_times(&self.id);
-        self.maybe_assign(step, times.assignment_interval_ms * i32::from(!is_reseated));
+        self.maybe_assign(
+            step,
+            times.assignment_interval_ms * i32::from(!has_new_owners),
+        );
         let current = self.reconcile(step, &member_id, is_resubscribed);
         self.restart_session(step, &member_id);
         let tell =
@@ -271,7 +274,7 @@ impl ShareGroup {
         };
         let mut subscribers: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
         let members = self.members.iter().enumerate();
-        for (at, (_, member)) in members.filter(|(_, (id, _))| !self.absent.is_unseated(id)) {
+        for (at, (_, member)) in members.filter(|(_, (id, _))| !self.absent.is_replaced(id)) {
             for name in &member.metadata.topic_names {
                 subscribers.entry(name).or_default().push(at);
             }
@@ -286,7 +289,7 @@ impl ShareGroup {
         let previous: Vec<_> = self.members.keys().map(|id| before.get(id)).collect();
         let targets = self.members.keys().zip(assignor::assign(&pools, &previous));
         let changed = targets.filter(|(id, target)| {
-            (before.get(*id)).is_none_or(|it| it != target && !self.absent.is_unseated(id))
+            (before.get(*id)).is_none_or(|it| it != target && !self.absent.is_replaced(id))
         });
         let changes = changed.map(|(id, it)| ShareChange::TargetMember(Arc::clone(id), Some(it)));
         for change in changes.collect::<Vec<_>>() {

@@ -6,6 +6,7 @@
 //!
 //! **Invariant**: a member is assigned only partitions whose state is confirmed.
 
+mod absent;
 pub(crate) mod api;
 mod assignor;
 mod heartbeat;
@@ -13,7 +14,6 @@ mod ledger;
 mod offsets;
 mod orders;
 pub(crate) mod record;
-mod seats;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,11 +28,11 @@ use super::response::{GroupResponse, Refusal};
 use super::usage::{member_bytes, subscription_bytes};
 use super::{CoordinatorRecord, Group, GroupTimer, Groups, OffsetRules, Step, Timers};
 use crate::outcome::Waiter;
+use absent::Absent;
 use api::{ShareGroupRequest, ShareGroupResponse};
 use ledger::Ledger;
 pub(crate) use orders::Orders;
 use record::{ShareChange, ShareRecord};
-use seats::Absent;
 
 const TYPE_NAME: &str = "share";
 

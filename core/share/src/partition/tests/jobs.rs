@@ -28,7 +28,7 @@ struct Queue {
     stored_start: Offset,
     stored: BTreeMap<i64, StoredRange>,
     supplement: Supplement,
-    /// At feature version 4: the records at which a key is parked, and those of a lot.
+    /// At feature version 4: the records at which a key is parked, and those of a chunk.
     sizes: Option<(usize, u16)>,
 }
 
@@ -152,9 +152,9 @@ impl Queue {
             .story
             .machine
             .write(self.now(), StateEpoch(0), LeaderEpoch(0));
-        let lots = std::mem::take(&mut self.supplement.extension.backlog.lots);
+        let chunks = std::mem::take(&mut self.supplement.extension.backlog.chunks);
         (self.stored_start, self.supplement) = (write.start_offset, write.supplement);
-        self.supplement.extension.backlog.fill_in(lots);
+        self.supplement.extension.backlog.fill_in(chunks);
         let bytes = encode_progress(&[], &self.supplement);
         assert_eq!(
             decode_progress(&bytes).unwrap().1.extension,

@@ -4,13 +4,13 @@ use chronik_model::share_change::{RecordAction, Standing, key_hash};
 
 use super::*;
 use crate::partition::parked::MOST_OF_A_KEY;
-use crate::state::MAX_LOT;
+use crate::state::MAX_CHUNK;
 
 const HOUR_MS: i64 = 3_600_000;
 
 fn extended(delay_ms: Option<i64>, is_ordered_by_key: bool) -> Queue {
     let mut queue = Queue::new(delay_ms, is_ordered_by_key);
-    queue.extend((MOST_OF_A_KEY, MAX_LOT));
+    queue.extend((MOST_OF_A_KEY, MAX_CHUNK));
     queue
 }
 

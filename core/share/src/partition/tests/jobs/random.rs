@@ -16,7 +16,7 @@ struct Outside {
     /// How often each was released: by what is written, and since.
     released: BTreeMap<i64, (i16, i16)>,
     has_cancelled: bool,
-    /// Whether a write has had a parked key, and a lot.
+    /// Whether a write has had a parked key, and a chunk.
     has_stored: (bool, bool),
 }
 
@@ -28,7 +28,7 @@ fn no_job_is_early_lost_or_repeated_in_random_runs() {
 }
 
 #[test]
-fn parked_and_shelved_jobs_keep_their_order_and_their_attempts_in_random_runs() {
+fn parked_and_spilled_jobs_keep_their_order_and_their_attempts_in_random_runs() {
     let runs = Vec::from_iter((0..400).map(|seed: u64| {
         let mut queue = Queue::new((seed % 3 > 0).then_some(0), seed % 4 > 0);
         queue.extend((2 + usize::try_from(seed % 5).unwrap(), 2));
@@ -40,14 +40,14 @@ fn parked_and_shelved_jobs_keep_their_order_and_their_attempts_in_random_runs() 
 }
 killed_by!(
     ParkedKeyNotStored,
-    parked_and_shelved_jobs_keep_their_order_and_their_attempts_in_random_runs
+    parked_and_spilled_jobs_keep_their_order_and_their_attempts_in_random_runs
 );
 killed_by!(
-    ShelfNotLoaded,
-    parked_and_shelved_jobs_keep_their_order_and_their_attempts_in_random_runs
+    SpillNotLoaded,
+    parked_and_spilled_jobs_keep_their_order_and_their_attempts_in_random_runs
 );
 
-/// Returns whether a write has had a parked key, and a lot.
+/// Returns whether a write has had a parked key, and a chunk.
 fn run(seed: u64, mut queue: Queue) -> (bool, bool) {
     let (mut rng, mut outside) = (Rng::new(seed), Outside::default());
     queue.configure(|it| {
@@ -90,7 +90,7 @@ fn write_and_count(queue: &mut Queue, outside: &mut Outside) {
         &queue.story.machine.ranges,
     );
     outside.has_stored.0 |= !backlog.keys.is_empty();
-    outside.has_stored.1 |= !backlog.lots.is_empty();
+    outside.has_stored.1 |= !backlog.chunks.is_empty();
     let in_log = (backlog.records() + queue.supplement.waiting).cast_signed();
     let done = i64::try_from(outside.done.len()).unwrap();
     assert!(outside.has_cancelled || ranges.unfinished() + in_log + done == ranges.end().0);

@@ -1,5 +1,5 @@
-//! Many records in a back-off leave the flight, and wait on the *shelf* in [lots](Lot). So do the records behind them in their
-//! keys. Order by key goes on knowing all of them. A lot comes back when its time has come and there is room.
+//! Many records in a back-off leave the flight, and wait in the *spill*, in [chunks](Chunk). So do the records behind them in their
+//! keys. Order by key goes on knowing all of them. A chunk comes back when its time has come and there is room.
 
 use std::collections::VecDeque;
 
@@ -10,53 +10,53 @@ use super::durable::wall_ms_of;
 use super::ranges::State;
 use super::verdict::longest_backoff_ms;
 use super::{RangeState, SharePartition, Span};
-use crate::state::Lot;
+use crate::state::Chunk;
 
-/// The back-offs of a lot end within this part of their length.
-const LOT_PARTS: i64 = 4;
+/// The back-offs of a chunk end within this part of their length.
+const CHUNK_PARTS: i64 = 4;
 
-/// The lots of one share-partition.
+/// The chunks of one share-partition.
 #[derive(Debug, Default)]
-pub(super) struct Shelf {
+pub(super) struct Spill {
     /// By their ends.
-    lots: VecDeque<(Mono, Lot)>,
-    /// The lots up to this time wait only for room.
+    chunks: VecDeque<(Mono, Chunk)>,
+    /// The chunks up to this time wait only for room.
     pub(super) now: Mono,
-    /// No later change has touched the lots.
+    /// No later change has touched the chunks.
     pub(super) changed: u64,
-    /// Of all lots.
+    /// Of all chunks.
     pub(super) first: Option<Offset>,
     pub(super) records: u64,
     pub(super) bytes: usize,
 }
 
-/// A record on its way to the shelf: its attempts, the end of its wait, and its offset.
+/// A record on its way to the spill: its attempts, the end of its wait, and its offset.
 type Resting = (i16, Mono, Offset);
 
-impl Shelf {
+impl Spill {
     pub(super) fn is_empty(&self) -> bool {
-        self.lots.is_empty()
+        self.chunks.is_empty()
     }
 
     pub(super) fn deadline(&self) -> Option<Mono> {
-        let due = self.lots.partition_point(|it| it.0 <= self.now);
-        self.lots.get(due).map(|it| it.0)
+        let due = self.chunks.partition_point(|it| it.0 <= self.now);
+        self.chunks.get(due).map(|it| it.0)
     }
 
-    pub(super) fn stored(&self, now: Now) -> Vec<Lot> {
-        let lots = self.lots.iter().map(|(until, lot)| {
-            let mut lot = lot.clone();
-            if lot.until_ms != 0 {
-                lot.until_ms = wall_ms_of(now, *until);
+    pub(super) fn stored(&self, now: Now) -> Vec<Chunk> {
+        let chunks = self.chunks.iter().map(|(until, chunk)| {
+            let mut chunk = chunk.clone();
+            if chunk.until_ms != 0 {
+                chunk.until_ms = wall_ms_of(now, *until);
             }
-            lot
+            chunk
         });
-        lots.collect()
+        chunks.collect()
     }
 
     /// Its offsets in `span`, in order.
     pub(super) fn within(&self, span: &Span) -> Vec<Offset> {
-        let mut found = Vec::from_iter(self.lots.iter().flat_map(|it| it.1.within(span)));
+        let mut found = Vec::from_iter(self.chunks.iter().flat_map(|it| it.1.within(span)));
         found.sort_unstable();
         found
     }
@@ -68,15 +68,15 @@ impl Shelf {
             next.is_some_and(|it| it.start < span.end)
         };
         let mut found: Vec<(Span, Standing)> = Vec::new();
-        for (until, lot) in &self.lots {
-            let is_waiting = lot.until_ms != 0 && self.now < *until;
+        for (until, chunk) in &self.chunks {
+            let is_waiting = chunk.until_ms != 0 && self.now < *until;
             let standing = if is_waiting {
                 Standing::Waiting
             } else {
                 Standing::Due
             };
-            if is_asked(lot.span()) {
-                let offsets = lot.within(lot.span()).map(|it| it..it.next());
+            if is_asked(chunk.span()) {
+                let offsets = chunk.within(chunk.span()).map(|it| it..it.next());
                 found.extend(offsets.filter(is_asked).map(|it| (it, standing)));
             }
         }
@@ -93,65 +93,65 @@ impl Shelf {
 
     /// It has no offset from `offset` on that comes before this one.
     pub(super) fn first_from(&self, offset: Offset) -> Option<Offset> {
-        let later = self.lots.iter().filter(|it| offset < it.1.span().end);
+        let later = self.chunks.iter().filter(|it| offset < it.1.span().end);
         later.map(|it| it.1.span().start.max(offset)).min()
     }
 
     /// How many of its records are in a back-off, and how many only wait for their keys.
     pub(super) fn counts(&self) -> (u64, u64) {
-        let behind = self.lots.iter().filter(|it| it.1.until_ms == 0);
+        let behind = self.chunks.iter().filter(|it| it.1.until_ms == 0);
         let behind: u64 = behind.map(|it| it.1.records()).sum();
         (self.records - behind, behind)
     }
 
     /// The record at this offset is back by then.
     fn end_around(&self, offset: Offset) -> Option<Mono> {
-        let around = self.lots.iter().rfind(|it| it.1.span().contains(&offset));
+        let around = self.chunks.iter().rfind(|it| it.1.span().contains(&offset));
         around.map(|it| it.0)
     }
 
-    fn add(&mut self, until: Mono, lot: Lot) {
-        let place = self.lots.partition_point(|it| it.0 <= until);
-        self.lots.insert(place, (until, lot));
+    fn add(&mut self, until: Mono, chunk: Chunk) {
+        let place = self.chunks.partition_point(|it| it.0 <= until);
+        self.chunks.insert(place, (until, chunk));
     }
 
-    /// Ends each change of the lots.
+    /// Ends each change of the chunks.
     fn sum_up(&mut self, change: u64) {
-        let lots = self.lots.iter().map(|it| &it.1);
-        self.first = lots.clone().map(|it| it.span().start).min();
-        self.records = lots.clone().map(Lot::records).sum();
-        (self.bytes, self.changed) = (lots.map(Lot::bytes).sum(), change);
+        let chunks = self.chunks.iter().map(|it| &it.1);
+        self.first = chunks.clone().map(|it| it.span().start).min();
+        self.records = chunks.clone().map(Chunk::records).sum();
+        (self.bytes, self.changed) = (chunks.map(Chunk::bytes).sum(), change);
     }
 }
 
 impl SharePartition {
-    /// After so many records have begun to wait in flight, those that can are shelved. It is also the space that new records
+    /// After so many records have begun to wait in flight, those that can are spilled. It is also the space that new records
     /// leave to those that come back.
-    pub(super) fn two_lots(&self) -> i64 {
+    pub(super) fn two_chunks(&self) -> i64 {
         2 * i64::from(self.sizes.1)
     }
 
     /// As for a range, the end of a back-off is brought forward if the last leader's clock was far ahead.
-    pub(super) fn load_shelf(&mut self, now: Now, lots: Vec<Lot>) {
+    pub(super) fn load_spill(&mut self, now: Now, chunks: Vec<Chunk>) {
         let mut is_changed = false;
-        for lot in lots.into_iter().filter(|_| !mutant!(ShelfNotLoaded)) {
-            let left_ms = lot.until_ms.saturating_sub(now.wall_ms);
-            let longest_ms = longest_backoff_ms(&self.config, lot.attempts);
+        for chunk in chunks.into_iter().filter(|_| !mutant!(SpillNotLoaded)) {
+            let left_ms = chunk.until_ms.saturating_sub(now.wall_ms);
+            let longest_ms = longest_backoff_ms(&self.config, chunk.attempts);
             is_changed |= left_ms > longest_ms;
-            (self.shelf).add(now.mono.plus_ms(left_ms.min(longest_ms)), lot);
+            (self.spill).add(now.mono.plus_ms(left_ms.min(longest_ms)), chunk);
         }
         let change = if is_changed { self.next_change() } else { 0 };
-        self.shelf.now = now.mono;
-        self.shelf.sum_up(change);
+        self.spill.now = now.mono;
+        self.spill.sum_up(change);
     }
 
-    /// Finishes the shelved offsets of `span`. Returns their number.
-    pub(super) fn finish_shelved(&mut self, span: &Span, change: u64) -> u64 {
-        let lots = self.shelf.lots.iter_mut();
-        let gone = Vec::from_iter(lots.flat_map(|it| it.1.remove(span)));
+    /// Finishes the spilled offsets of `span`. Returns their number.
+    pub(super) fn finish_spilled(&mut self, span: &Span, change: u64) -> u64 {
+        let chunks = self.spill.chunks.iter_mut();
+        let gone = Vec::from_iter(chunks.flat_map(|it| it.1.remove(span)));
         if !gone.is_empty() {
-            self.shelf.lots.retain(|it| it.1.records() > 0);
-            self.shelf.sum_up(change);
+            self.spill.chunks.retain(|it| it.1.records() > 0);
+            self.spill.sum_up(change);
         }
         if let Some(moved) = &mut self.ranges.moved {
             moved.extend(gone.iter().map(|it| *it..it.next()));
@@ -159,25 +159,25 @@ impl SharePartition {
         gone.len() as u64
     }
 
-    /// Ends the back-offs of the shelved offsets of `span`.
-    pub(super) fn hasten_shelved(&mut self, span: &Span, change: u64) {
+    /// Ends the back-offs of the spilled offsets of `span`.
+    pub(super) fn hasten_spilled(&mut self, span: &Span, change: u64) {
         let mut due = Vec::new();
-        for (_, lot) in &mut self.shelf.lots {
-            let offsets = lot.remove(span);
-            due.extend((!offsets.is_empty()).then(|| Lot::new(offsets, lot.attempts, 0)));
+        for (_, chunk) in &mut self.spill.chunks {
+            let offsets = chunk.remove(span);
+            due.extend((!offsets.is_empty()).then(|| Chunk::new(offsets, chunk.attempts, 0)));
         }
         if !due.is_empty() {
-            self.shelf.lots.retain(|it| it.1.records() > 0);
-            for lot in due {
-                self.shelf.add(self.shelf.now, lot);
+            self.spill.chunks.retain(|it| it.1.records() > 0);
+            for chunk in due {
+                self.spill.add(self.spill.now, chunk);
             }
-            self.shelf.sum_up(change);
+            self.spill.sum_up(change);
         }
     }
 
-    /// Shelves what has waited in flight. Order must have reviewed all changes, and does not hear of these.
-    pub(super) fn shelve(&mut self) {
-        if !self.is_extended || self.ranges.rested < self.two_lots() {
+    /// Spills what has waited in flight. Order must have reviewed all changes, and does not hear of these.
+    pub(super) fn spill_waiting(&mut self) {
+        if !self.is_extended || self.ranges.rested < self.two_chunks() {
             return;
         }
         self.ranges.rested = 0;
@@ -192,42 +192,46 @@ impl SharePartition {
             self.backoffs.clear();
             self.put_away(delayed, i64::MAX);
         }
-        let behind = self.behind_shelved();
+        let behind = self.behind_spilled();
         if behind.len() > usize::from(self.sizes.1) / 4 {
             self.put_away(behind, 0);
         }
         self.ranges.moved = moved;
     }
 
-    /// Brings the next lot back into flight, if it can. When nothing in flight can make room, it may take more than there is.
-    pub(super) fn unshelve(&mut self) -> bool {
-        let next = self.shelf.lots.front().filter(|it| it.0 <= self.shelf.now);
+    /// Brings the next chunk back into flight, if it can. When nothing in flight can make room, it may take more than there is.
+    pub(super) fn reload_chunk(&mut self) -> bool {
+        let next = self
+            .spill
+            .chunks
+            .front()
+            .filter(|it| it.0 <= self.spill.now);
         let Some(count) = next.map(|it| it.1.records().cast_signed()) else {
             return false;
         };
         let is_stuck = self.ranges.unfinished() == self.ranges.count(RangeState::Blocked);
-        let space = self.space() + if is_stuck { self.two_lots() } else { 0 };
+        let space = self.space() + if is_stuck { self.two_chunks() } else { 0 };
         if self.free_locks() <= 0 || space < count {
             return false;
         }
-        let (_, lot) = self.shelf.lots.pop_front().expect("there is a next");
+        let (_, chunk) = self.spill.chunks.pop_front().expect("there is a next");
         let (change, peers) = (self.next_change(), u32::try_from(count).unwrap_or(0));
-        for offset in lot.within(lot.span()) {
+        for offset in chunk.within(chunk.span()) {
             self.ranges.change(offset..offset.next(), |range| {
                 if range.state.is_finished() {
                     (range.state, range.changed) = (State::Available, change);
                     (range.attempts, range.peers) =
-                        (lot.attempts, peers * u32::from(lot.attempts > 0));
+                        (chunk.attempts, peers * u32::from(chunk.attempts > 0));
                 }
             });
         }
-        self.shelf.sum_up(change);
+        self.spill.sum_up(change);
         true
     }
 
-    /// The blocked records whose keys begin with a shelved one. They come back after that.
-    fn behind_shelved(&self) -> Vec<Resting> {
-        let Some(order) = self.order.as_ref().filter(|_| !self.shelf.is_empty()) else {
+    /// The blocked records whose keys begin with a spilled one. They come back after that.
+    fn behind_spilled(&self) -> Vec<Resting> {
+        let Some(order) = self.order.as_ref().filter(|_| !self.spill.is_empty()) else {
             return Vec::new();
         };
         let blocked = self.ranges.of(RangeState::Blocked, Offset::ZERO);
@@ -237,7 +241,7 @@ impl SharePartition {
                 let first = first.filter(|it| self.ranges.kind_at(*it).is_none())?;
                 Some((
                     range.attempts,
-                    self.shelf.end_around(first)?,
+                    self.spill.end_around(first)?,
                     Offset(offset),
                 ))
             })
@@ -245,7 +249,7 @@ impl SharePartition {
         resting.collect()
     }
 
-    /// A lot waits for the last of its records. A write fills in an `until_ms` that is not 0.
+    /// A chunk waits for the last of its records. A write fills in an `until_ms` that is not 0.
     fn put_away(&mut self, mut records: Vec<Resting>, until_ms: i64) {
         let change = self.next_change();
         for (_, _, offset) in &records {
@@ -254,17 +258,17 @@ impl SharePartition {
         records.sort_unstable();
         let mut rest = records.as_mut_slice();
         while let Some((attempts, from, _)) = rest.first().copied() {
-            let last = from.plus_ms(longest_backoff_ms(&self.config, attempts) / LOT_PARTS);
+            let last = from.plus_ms(longest_backoff_ms(&self.config, attempts) / CHUNK_PARTS);
             let count = rest.partition_point(|it| (it.0, it.1) <= (attempts, last));
             let (alike, others) = std::mem::take(&mut rest).split_at_mut(count);
             alike.sort_unstable_by_key(|it| it.2);
-            for lot in alike.chunks(self.sizes.1.into()) {
-                let until = lot.iter().map(|it| it.1).fold(from, Mono::max);
-                let lot = Lot::new(lot.iter().map(|it| it.2), attempts, until_ms);
-                self.shelf.add(until, lot);
+            for chunk in alike.chunks(self.sizes.1.into()) {
+                let until = chunk.iter().map(|it| it.1).fold(from, Mono::max);
+                let chunk = Chunk::new(chunk.iter().map(|it| it.2), attempts, until_ms);
+                self.spill.add(until, chunk);
             }
             rest = others;
         }
-        self.shelf.sum_up(change);
+        self.spill.sum_up(change);
     }
 }

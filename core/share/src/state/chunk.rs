@@ -6,13 +6,13 @@ use chronik_model::Offset;
 
 use crate::partition::Span;
 
-/// Most records of a lot.
-pub const MAX_LOT: u16 = 1_000;
+/// Most records of a chunk.
+pub const MAX_CHUNK: u16 = 1_000;
 
 /// Records that have had as many attempts, and wait until the same time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(clippy::partial_pub_fields, reason = "the others follow from the runs")]
-pub struct Lot {
+pub struct Chunk {
     /// How many attempts to deliver them have ended.
     pub attempts: i16,
     /// When their back-off ends, in ms since 1970; 0 if they only wait for other records of their keys.
@@ -23,7 +23,7 @@ pub struct Lot {
     records: u64,
 }
 
-impl Lot {
+impl Chunk {
     /// One with these offsets, which are in order.
     #[must_use]
     pub fn new(offsets: impl IntoIterator<Item = Offset>, attempts: i16, until_ms: i64) -> Self {
@@ -46,15 +46,15 @@ impl Lot {
         }
     }
 
-    /// Reads what [`Self::runs`] gave. `None` if no lot can be like that.
+    /// Reads what [`Self::runs`] gave. `None` if no chunk can be like that.
     pub(super) fn of_runs(
         first: Offset,
         runs: &[u8],
         attempts: i16,
         until_ms: i64,
     ) -> Option<Self> {
-        let offsets = Vec::from_iter(offsets_of(first, runs).take(usize::from(MAX_LOT) + 1));
-        let is_valid = (1..=usize::from(MAX_LOT)).contains(&offsets.len()) && attempts >= 0;
+        let offsets = Vec::from_iter(offsets_of(first, runs).take(usize::from(MAX_CHUNK) + 1));
+        let is_valid = (1..=usize::from(MAX_CHUNK)).contains(&offsets.len()) && attempts >= 0;
         is_valid.then(|| Self::new(offsets, attempts, until_ms))
     }
 
@@ -136,17 +136,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lot_has_its_offsets_in_a_few_bits_each() {
+    fn a_chunk_has_its_offsets_in_a_few_bits_each() {
         let offsets = [5, 6, 7, 9, 1 << 40, (1 << 40) + 1].map(Offset);
-        let mut lot = Lot::new(offsets, 2, 7);
-        assert_eq!(Lot::of_runs(Offset(5), lot.runs(), 2, 7), Some(lot.clone()));
-        assert_eq!(lot.remove(&(Offset(0)..Offset(7))), offsets[..2]);
-        assert_eq!(Vec::from_iter(lot.within(lot.span())), offsets[2..]);
-        let every_other = Lot::new((0..2_000).step_by(2).map(Offset), 1, 0);
+        let mut chunk = Chunk::new(offsets, 2, 7);
+        assert_eq!(
+            Chunk::of_runs(Offset(5), chunk.runs(), 2, 7),
+            Some(chunk.clone())
+        );
+        assert_eq!(chunk.remove(&(Offset(0)..Offset(7))), offsets[..2]);
+        assert_eq!(Vec::from_iter(chunk.within(chunk.span())), offsets[2..]);
+        let every_other = Chunk::new((0..2_000).step_by(2).map(Offset), 1, 0);
         assert_eq!(
             (every_other.records(), every_other.runs().len()),
             (1_000, 250)
         );
-        assert_eq!(Lot::of_runs(Offset(0), &[0; 20], 1, 0), None);
+        assert_eq!(Chunk::of_runs(Offset(0), &[0; 20], 1, 0), None);
     }
 }

@@ -12,38 +12,38 @@ use crate::group::epochs::Target;
 #[derive(Debug, Default)]
 pub(super) struct Absent {
     /// The last assignment has counted on them.
-    seated: BTreeSet<Arc<str>>,
+    counted: BTreeSet<Arc<str>>,
     /// Partitions are assigned as if they had left.
-    unseated: BTreeSet<Arc<str>>,
+    replaced: BTreeSet<Arc<str>>,
 }
 
 impl Absent {
-    pub(super) fn is_unseated(&self, member_id: &str) -> bool {
-        self.unseated.contains(member_id)
+    pub(super) fn is_replaced(&self, member_id: &str) -> bool {
+        self.replaced.contains(member_id)
     }
 
     pub(super) fn any(&self) -> Option<&Arc<str>> {
-        self.unseated.first().or_else(|| self.seated.first())
+        self.replaced.first().or_else(|| self.counted.first())
     }
 
-    /// Returns whether the member had lost its seat.
+    /// Returns whether the member had been replaced.
     pub(super) fn remove(&mut self, member_id: &str) -> bool {
-        self.seated.remove(member_id);
-        self.unseated.remove(member_id)
+        self.counted.remove(member_id);
+        self.replaced.remove(member_id)
     }
 }
 
 impl ShareGroup {
     /// The connection of a member's last heartbeat has closed.
     pub(super) fn hang_up(&mut self, member_id: &str) {
-        if self.members.contains_key(member_id) && !self.absent.is_unseated(member_id) {
-            self.absent.seated.insert(member_id.into());
+        if self.members.contains_key(member_id) && !self.absent.is_replaced(member_id) {
+            self.absent.counted.insert(member_id.into());
         }
     }
 
     /// A member has sent a heartbeat. Returns whether the partitions have to be assigned anew: it is back, or an absent member
     /// has one that it lacks.
-    pub(super) fn review_seats(&mut self, member_id: &str) -> bool {
+    pub(super) fn review_absent(&mut self, member_id: &str) -> bool {
         let is_back = self.absent.remove(member_id);
         let targets = self.epochs.targets();
         let own = targets.get(member_id);
@@ -53,10 +53,10 @@ impl ShareGroup {
                 own.is_none_or(|own| !partitions.is_subset(own))
             })
         };
-        let mut seated = self.absent.seated.iter().filter_map(|id| targets.get(id));
-        let takes_over = seated.any(has_more);
+        let mut counted = self.absent.counted.iter().filter_map(|id| targets.get(id));
+        let takes_over = counted.any(has_more);
         if takes_over {
-            self.absent.unseated.append(&mut self.absent.seated);
+            self.absent.replaced.append(&mut self.absent.counted);
         }
         is_back || takes_over
     }
