@@ -124,9 +124,9 @@ def test_a_new_replica_of_many_producers_stores_no_retry_again(cluster: Cluster)
     move(cluster, [new])
     for _life in range(2):
         with wire.Connection(new.port, PATIENCE_S, new.host) as connection:
-            retry = lambda index: raw.produce_result(connection.exchange(requests[index]))
-            assert watch("an offset", lambda: retry(100), lambda it: it[0] == 0) == (0, 100)
-            assert [retry(0)[0], retry(99)[0]] == [INVALID_TIMESTAMP] * 2
+            stored = watch("an offset", lambda: raw.produce_result(connection.exchange(requests[100])), lambda it: it[0] == 0)
+            assert stored == (0, 100)
+            assert [raw.produce_result(connection.exchange(requests[it]))[0] for it in (0, 99)] == [INVALID_TIMESTAMP] * 2
         new.kill9()
         new.start()
     with wire.Connection(new.port, PATIENCE_S, new.host) as connection:

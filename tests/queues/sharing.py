@@ -168,13 +168,25 @@ class Member:
         self.id = base64.urlsafe_b64encode(b"\0" + os.urandom(15)).decode().rstrip("=")
         self.member_epoch, self.epoch = 0, OPEN
         self.connection: ApiConnection | None = None
+        # When it closes, other members get the partitions of this one.
+        self.to_coordinator: ApiConnection | None = None
         has_partitions = lambda: (self.heartbeat()["assignment"] or {}).get("topicPartitions")
         wait_until(f"an assignment in {queue.group}", PATIENCE_S, has_partitions)
 
     def heartbeat(self) -> Answer:
         body = {"groupId": self.queue.group, "memberId": self.id, "memberEpoch": self.member_epoch}
         topics = [self.queue.topic] if self.member_epoch == 0 else None
-        answer = self.queue.ask("ShareGroupHeartbeat", self.queue.coordinator, **body, subscribedTopicNames=topics)
+
+        def answered() -> Answer | None:
+            with suppress(OSError):
+                self.to_coordinator = self.to_coordinator or connect(self.queue.coordinator())
+                answer = self.to_coordinator.ask("ShareGroupHeartbeat", **body, subscribedTopicNames=topics)
+                if answer["errorCode"] not in NOT_YET:
+                    return answer
+            self.to_coordinator = None
+            return None
+
+        answer = wait_until("an answer to a heartbeat", PATIENCE_S, answered)
         assert not answer["errorCode"], answer
         self.member_epoch = answer["memberEpoch"]
         return answer

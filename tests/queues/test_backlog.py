@@ -137,7 +137,6 @@ def rate(member: Member, round_number: int) -> float:
 
 
 @pytest.mark.alone
-@pytest.mark.timeout(3_600)
 def test_many_jobs_of_one_key_and_many_in_a_back_off_leave_the_others_their_rate(start_broker, topic: str) -> None:
     broker = start_broker(QUICK)
     calm, busy = (Queue(broker.bootstrap, f"{topic}-{it}", settings=BY_KEY | backoff(HOUR_MS)) for it in "ab")

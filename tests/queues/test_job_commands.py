@@ -220,7 +220,7 @@ def test_feature_version_3_cancels_offsets_and_says_what_needs_more(start_broker
     queue = Queue(start_broker(SMALL | QUICK | {"chronik.version.initial": "3"}).bootstrap, "t")
     queue.produce(3)
     run(queue, "group", "reset-offsets", queue.group, "--share", "--topic", "t", "--to-earliest", "--execute")
-    assert "cancelled, or finished before" in cancel(queue, "1", "--execute")
+    assert cancel(queue, "1", "--execute").endswith(" cancelled\n")
     for verb in ("cancel", "run-now"):
         assert "--finalize" in run(queue, "group", verb, queue.group, "--topic=t", "--key=k", status=1).stderr
     assert Member(queue).take() == [(0, 0, 1), (2, 2, 1)]

@@ -34,6 +34,8 @@ def test_a_partition_without_a_leader_skips_no_job(cluster: Cluster) -> None:
     cluster.start(SMALL | QUICK)
     cluster.create(NewTopic("jobs", 2, replica_assignment=[[1], [2]], config={"min.insync.replicas": "1"}))
     queue = Queue(cluster.bootstrap, "jobs", 2, {RESET: "latest"})
+    # Metadata has an error while a partition lacks its leader.
+    queue.leader = lambda partition=0: cluster.node(partition + 1).port
     queue.fill(1, 2)
     # The topics of the coordinators need three nodes.
     Member(Queue(cluster.bootstrap, "other")).leave()

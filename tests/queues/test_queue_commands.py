@@ -62,7 +62,9 @@ def test_one_command_makes_a_queue_that_keeps_its_jobs(one_node: Cluster, topic:
     output_of(at, "produce", topic, "--key=ada", "poison")
     queue = Queue(at, topic, group=topic)
     assert [it["value"] for it in consume(queue, 2, "--acknowledge", "release")] == ["poison"] * 2
-    wait_until("the dead letter", PATIENCE_S, lambda: [it["value"] for it in read_all(queue, f"dlq.{topic}")] == ["poison"])
+    wait_until(
+        "the dead letter", PATIENCE_S, lambda: [it["value"] for it in read_all(queue, f"dlq.{topic}")] == ["poison"]
+    )
     wait_figures(queue, waiting=1, lag=0)
 
     # A second run changes only what it names.
@@ -83,7 +85,9 @@ def test_a_file_carries_a_queue_to_another_cluster(start_broker, tmp_path: Path)
     assert output_of(second, "export", "--only=topics,groups") == exported
     output_of(second, "apply", file, "--dry-run")
 
-    file.write_text("groups:\n- name: mailers\n  config:\n    chronik.share.delay.ms: 2h\n    chronik.share.order: all\n")
+    file.write_text(
+        "groups:\n- name: mailers\n  config:\n    chronik.share.delay.ms: 2h\n    chronik.share.order: all\n"
+    )
     assert "all.yaml:5:" in command(second, "apply", file, status=2).stderr
     file.write_text("groups:\n- name: mailers\n  config:\n    chronik.share.delay.ms: 2h\n")
     assert "Not done without --prune" in output_of(second, "apply", file)
@@ -200,7 +204,8 @@ def test_an_application_cancels_and_runs_jobs_over_http(request: pytest.FixtureR
     assert post("cancel", key="ada") == [(0, 0, "cancelled")]
     assert post("cancel", key={"type": "JSON", "data": "ada"}) == [(1, 1, "cancelled")]
     assert post("run-now", key={"type": "BINARY", "data": "/w=="}) == [(2, 2, "due now")]
-    assert Member(queue).take() == [(2, 2, 1)]
+    member = Member(queue)
+    assert member.take() == [(2, 2, 1)]
     assert post("run-now", partition=0, offsets="2-3") == [(2, 2, "running"), (3, 3, "due now")]
     for body, code in (
         ({"partition": 0, "offsets": 2}, 40903),

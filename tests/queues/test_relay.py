@@ -8,6 +8,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from random import Random
 
 import pytest
 from confluent_kafka import Producer
@@ -86,7 +87,7 @@ def test_a_refused_record_is_held_until_it_can_be_a_dead_letter(one_node: Cluste
     later = Queue(one_node.bootstrap, topic, settings=IMPATIENT)
     mails = Queue(one_node.bootstrap, f"{topic}-mails", config={"max.message.bytes": 2_000})
     letters = Queue(one_node.bootstrap, f"dlq.{topic}", config=AGREES)
-    later.produce([b"a", b"large" * 1_000, b"b"])
+    later.produce([b"a", Random(0).randbytes(5_000), b"b"])
     with relaying(later, mails, tmp_path) as said:
         # Progress comes after five seconds.
         wait_until("progress", PATIENCE_S, lambda: "2 relayed, 1 held" in said())

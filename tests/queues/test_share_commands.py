@@ -115,10 +115,12 @@ def test_describe_and_doctor_say_who_holds_the_oldest_record(servers: Cluster, t
     assert 0 <= partition["oldest_age_ms"] < 120_000
     assert [(it["first"], it["last"], it["state"], it["attempts"], it["client_id"]) for it in group["records"]] == [
         (0, 1, "held", 1, "queues"),
-        (3, 4, "delayed", 1, None),
+        (3, 3, "delayed", 1, None),
+        (4, 4, "delayed", 1, None),
         (5, 5, "held", 1, "queues"),
     ]
-    assert all(0 < it["left_ms"] <= 60_000 for it in group["records"])
+    # Jitter adds up to a fifth to a back-off.
+    assert all(0 < it["left_ms"] <= (60_000 if it["state"] == "held" else 72_000) for it in group["records"])
     text = run(queue, "group", "describe", queue.group, "--records").stdout
     assert "OLDEST" in text and "ATTEMPTS" in text and text.count(member.id) == 3
     assert "records" not in ask(queue, "group", "describe", queue.group)[0]

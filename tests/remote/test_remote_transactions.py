@@ -110,7 +110,7 @@ def test_transactions_that_span_objects_and_tiers_are_read_as_they_ended(started
 
 
 def leave_marker_behind(bootstrap: str, writer: Writer) -> tuple[Writer, int]:
-    """Aborts a transaction behind the first record of an open one, where uploads end. Returns that one and its offset."""
+    """Aborts a transaction behind an open one, at whose first record uploads end. Returns that one and its offset."""
     holder = Writer(bootstrap, "holder")
     holder.write(bytes(2_000))
     for _ in range(30):

@@ -1,4 +1,4 @@
-"""With PostgreSQL's default replica identity, Debezium sends a placeholder for a large value that an update leaves alone."""
+"""With PostgreSQL's default replica identity, Debezium sends a placeholder for a large value that has not changed."""
 
 import json
 from collections.abc import Callable

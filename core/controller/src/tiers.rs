@@ -448,6 +448,37 @@ pub(crate) fn decide(
     }
 }
 
+fn committed(
+    image: &MetadataImage,
+    partition: TopicPartition,
+    commit: &Commit,
+    at: Offset,
+) -> Result<TierRecord, Refusal> {
+    let state = image.partition(partition).ok_or(Refusal::NotLeader)?;
+    let leadership = (state.leader.ok_or(Refusal::NotLeader)?, state.leader_epoch);
+    if image.catalogs().is_stopped && matches!(commit.change, HeadChange::Next(_)) {
+        return Err(Refusal::Foreign);
+    }
+    // The emptied head of a topic that is tiered no more may still get a higher floor.
+    let adds = |head: Head| head.root.is_some() || image.heads(partition).is_none();
+    if matches!(commit.change, HeadChange::Next(head) if adds(head)) && !is_tiered(image, partition)
+    {
+        return Err(Refusal::Overtaken);
+    }
+    // Replicas download by the head that a leaving topic has.
+    let is_leaving = image.leaving(partition.topic_id).is_some();
+    if matches!(commit.change, HeadChange::Next(head) if is_leaving && head.root.is_some()) {
+        return Err(Refusal::Overtaken);
+    }
+    let heads = Box::new(Heads::after(
+        image.heads(partition),
+        leadership,
+        commit,
+        at,
+    )?);
+    Ok(TierRecord::Heads { partition, heads })
+}
+
 fn records_of(
     context: &Context<'_>,
     request: &TierRequest,
@@ -458,33 +489,7 @@ fn records_of(
         TierRequest::Commit {
             partition,
             ref commit,
-        } => {
-            let state = image.partition(partition).ok_or(Refusal::NotLeader)?;
-            let leadership = (state.leader.ok_or(Refusal::NotLeader)?, state.leader_epoch);
-            if image.catalogs().is_stopped && matches!(commit.change, HeadChange::Next(_)) {
-                return Err(Refusal::Foreign);
-            }
-            // The emptied head of a topic that is tiered no more may still get a higher floor.
-            let adds = |head: Head| head.root.is_some() || image.heads(partition).is_none();
-            if matches!(commit.change, HeadChange::Next(head) if adds(head))
-                && !is_tiered(image, partition)
-            {
-                return Err(Refusal::Overtaken);
-            }
-            // Replicas download by the head that a leaving topic has.
-            let is_leaving = image.leaving(partition.topic_id).is_some();
-            if matches!(commit.change, HeadChange::Next(head) if is_leaving && head.root.is_some())
-            {
-                return Err(Refusal::Overtaken);
-            }
-            let heads = Box::new(Heads::after(
-                image.heads(partition),
-                leadership,
-                commit,
-                at,
-            )?);
-            Ok(vec![TierRecord::Heads { partition, heads }])
-        }
+        } => committed(image, partition, commit, at).map(|it| vec![it]),
         TierRequest::Catalog { node_id, .. } if node_id != context.node_id => {
             Err(Refusal::Overtaken)
         }

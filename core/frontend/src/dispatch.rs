@@ -7,8 +7,9 @@ use std::ops::ControlFlow;
 
 use bytes::Bytes;
 use chronik_controller::ControllerRequest;
+use chronik_coordinator::GroupRequest;
 use chronik_messages::{Asker, ConnectionId, Permissions, QuorumInput, ReplyPieces, Ticket};
-use chronik_model::Now;
+use chronik_model::{Now, TopicPartition};
 use chronik_protocol::calls::is_call;
 use chronik_protocol::stream::REPORT;
 use chronik_protocol::{ApiKey, RequestHeader};
@@ -239,24 +240,18 @@ impl Frontend {
                 self.start(now, id, *then, out);
             }
             Outcome::Telemetry(answer) => {
-                let (connection, random) = (self.connections.of_request(id), self.logins.random());
-                let view = &self.env.view;
-                let reply = answer(self.telemetry.context(now, view, connection, random));
+                let (client, random) = (self.connections.of_request(id), self.logins.random());
+                let reply = answer(self.telemetry.context(now, &self.env.view, client, random));
                 let ticket = self.connections.push(id, Slot::Busy);
-                self.connections
-                    .fill(ticket, reply.map(ReplyPieces::One), out);
+                (self.connections).fill(ticket, reply.map(ReplyPieces::One), out);
             }
             Outcome::Random(then) => {
                 let outcome = then(self.logins.random());
                 self.start(now, id, outcome, out);
             }
             Outcome::Controller(request, finish) => {
-                self.start(
-                    now,
-                    id,
-                    Outcome::ControllerThen(request, crate::slots::replying(finish)),
-                    out,
-                );
+                let then = crate::slots::replying(finish);
+                self.start(now, id, Outcome::ControllerThen(request, then), out);
             }
             Outcome::ControllerThen(request, then) => {
                 let ticket = self.connections.push(id, Slot::Controller(then));
@@ -287,14 +282,7 @@ impl Frontend {
                 out.push(FrontendOutput::Registry(ticket, question));
             }
             Outcome::Groups(requests, finish) => {
-                if let Some(heartbeats) =
-                    requests.first().and_then(|it| Heartbeats::of(it.0, &it.1))
-                {
-                    self.connections.of_request(id).heartbeats = Some(heartbeats);
-                }
-                let permissions = Permissions::of(&self.env.view, self.connections.client(id));
-                let with_rights = |(partition, it)| (partition, (it, permissions.clone()));
-                let requests = requests.into_iter().map(with_rights).collect();
+                let requests = self.for_groups(id, requests);
                 self.start_partitions(now, id, requests, finish, out);
             }
             Outcome::GroupThen(partition, request, then) => {
@@ -308,10 +296,23 @@ impl Frontend {
             }
             Outcome::ProducerId(finish) => {
                 let ticket = self.connections.push(id, Slot::ProducerId(finish));
-                self.producer_ids
-                    .request(&self.env.config, &mut self.connections, ticket, out);
+                (self.producer_ids).request(&self.env.config, &mut self.connections, ticket, out);
             }
         }
+    }
+
+    /// Gives each request the permissions of its client. The connection notes whose heartbeats it carries.
+    fn for_groups(
+        &mut self,
+        id: ConnectionId,
+        requests: Vec<(TopicPartition, Box<GroupRequest>)>,
+    ) -> Vec<(TopicPartition, (Box<GroupRequest>, Permissions))> {
+        if let Some(heartbeats) = requests.first().and_then(|it| Heartbeats::of(it.0, &it.1)) {
+            self.connections.of_request(id).heartbeats = Some(heartbeats);
+        }
+        let permissions = Permissions::of(&self.env.view, self.connections.client(id));
+        let with_rights = |(partition, it)| (partition, (it, permissions.clone()));
+        requests.into_iter().map(with_rights).collect()
     }
 
     /// Asks the controller for a request that is the barrier of its connection.

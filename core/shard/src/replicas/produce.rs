@@ -160,11 +160,9 @@ impl Replicas {
         }
     }
 
-    fn append(&mut self, now: Now, part: &ProducePart) -> Result<Appended, ErrorCode> {
-        let slot = *self
-            .slots
-            .get(&part.partition)
-            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+    /// Whether the partition takes a batch now, whatever its records are.
+    #[inline]
+    fn check_open(&self, slot: LogSlot, part: &ProducePart) -> Result<(), ErrorCode> {
         let led = self.led(slot);
         // A batch without an answer is not repeated. It has a better chance in this log.
         let is_closed = led.handover.is_some() && part.acks != Acks::None;
@@ -177,14 +175,20 @@ impl Replicas {
         if self.spares_disk(part.partition) {
             return Err(ErrorCode::KafkaStorageError);
         }
-        let replica = &led.replica;
-        if part.acks == Acks::All && !replica.has_min_isr() {
+        if part.acks == Acks::All && !led.replica.has_min_isr() {
             return Err(ErrorCode::NotEnoughReplicas);
         }
-        let leader_epoch = replica.leader_epoch();
-        self.store
-            .check_writable(slot)
-            .map_err(|error| error_code::of_store(&error))?;
+        (self.store.check_writable(slot)).map_err(|error| error_code::of_store(&error))
+    }
+
+    fn append(&mut self, now: Now, part: &ProducePart) -> Result<Appended, ErrorCode> {
+        let slot = *self
+            .slots
+            .get(&part.partition)
+            .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        self.check_open(slot, part)?;
+        let led = self.led(slot);
+        let leader_epoch = led.replica.leader_epoch();
         if let Some(sequenced) = sequenced(&part.header) {
             let log = self.held_log(slot);
             let check = log

@@ -200,10 +200,8 @@ impl Decode<Reader<'_>> for Backlog {
         for _ in 0..input.array_len(size_of::<i64>())? {
             let (first, attempts, until_ms) = (read_number(input)?, input.i16()?, input.i64()?);
             let chunk = Chunk::of_runs(Offset(first), &input.bytes()?, attempts, until_ms);
-            found.chunks.push(chunk.ok_or(WireError::InvalidValue {
-                field: "chunk",
-                value: attempts.into(),
-            })?);
+            let (field, value) = ("chunk", attempts.into());
+            (found.chunks).push(chunk.ok_or(WireError::InvalidValue { field, value })?);
         }
         found.keeps_chunks = input.i8()? != 0;
         found.due = read_number(input)?.unsigned_abs();

@@ -171,12 +171,12 @@ impl StateCoordinator {
             _ if !exists(topics, log.key) => Err(ErrorCode::UnknownTopicOrPartition),
             (StateOp::Read { leader_epoch }, Some(entry)) => {
                 entry.fence(leader_epoch, sequence, log)?;
-                Ok(StateResponse::State(entry.value.state.clone()))
+                Ok(StateResponse::State(entry.value.state.clone().into()))
             }
             (StateOp::Write(write), Some(entry)) => entry.write(&write, sequence, log),
             (StateOp::Summary, entry) => {
                 let found = entry.map_or_else(StoredState::absent, |it| it.value.state.abridged());
-                Ok(StateResponse::State(found))
+                Ok(StateResponse::State(found.into()))
             }
             (StateOp::Delete { state_epoch }, entry) => {
                 if entry.is_some_and(|entry| !entry.is_newer_than(state_epoch)) {

@@ -85,7 +85,7 @@ pub enum StateResponse {
     /// An `Initialize`, `Write` or `Delete` is committed.
     Done,
     /// What a `Read` or a `Summary` found. It is committed.
-    State(StoredState),
+    State(Box<StoredState>),
 }
 
 /// The answer to an operation.

@@ -118,7 +118,7 @@ impl Bench {
 
     fn state(&mut self) -> Result<StoredState, ErrorCode> {
         self.ask(0, read(-1)).map(|response| match response {
-            StateResponse::State(state) => state,
+            StateResponse::State(state) => *state,
             StateResponse::Done => panic!("a read has a state"),
         })
     }

@@ -188,7 +188,7 @@ impl StateApi {
         out.nullable_string(error.map(|error| error.name()));
         let absent = StoredState::absent();
         let (state, no_start) = match result {
-            Ok(StateResponse::State(state)) => (state, -1),
+            Ok(StateResponse::State(state)) => (&**state, -1),
             Ok(StateResponse::Done) | Err(_) => (&absent, 0),
         };
         let start_offset = state.start_offset.map_or(no_start, |start| start.0);
@@ -287,7 +287,7 @@ impl StateApi {
         }
         Ok(match self {
             _ if !error.is_none() => Err(error),
-            Self::Read | Self::Summary => Ok(StateResponse::State(state)),
+            Self::Read | Self::Summary => Ok(StateResponse::State(state.into())),
             Self::Initialize | Self::Write | Self::Delete => Ok(StateResponse::Done),
         })
     }

@@ -86,13 +86,9 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         ApiKey::AddPartitionsToTxn | ApiKey::AddOffsetsToTxn | ApiKey::EndTxn => {}
         ApiKey::DescribeTransactions | ApiKey::ListTransactions => {}
         // They need a connection that logs in: `tests/security` goes through all their versions.
-        ApiKey::SaslHandshake
-        | ApiKey::SaslAuthenticate
-        | ApiKey::AlterUserScramCredentials
-        | ApiKey::CreateDelegationToken
-        | ApiKey::RenewDelegationToken
-        | ApiKey::ExpireDelegationToken
-        | ApiKey::DescribeDelegationToken => {}
+        ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | ApiKey::AlterUserScramCredentials => {}
+        ApiKey::CreateDelegationToken | ApiKey::RenewDelegationToken => {}
+        ApiKey::ExpireDelegationToken | ApiKey::DescribeDelegationToken => {}
         ApiKey::ListOffsets => list_offsets(cluster, version),
         ApiKey::Metadata => metadata(cluster, version),
         ApiKey::FindCoordinator => find_coordinator(cluster, version),

@@ -217,7 +217,7 @@ impl Bench {
         let StateResponse::State(state) = self.ask_state(StateOp::Read { leader_epoch }) else {
             panic!("a read has a state");
         };
-        state
+        *state
     }
 
     pub(super) fn view(&mut self) -> Option<PartitionView> {
