@@ -262,11 +262,13 @@ impl Ranges {
         }
         let (first, end) = (self.split(span.start), self.split(span.end));
         for range in self.list.range_mut(first..end) {
-            let (kind, changed) = (range.state.kind(), range.changed);
+            // A merge may have given it the number of this very change, which was noted only for its neighbour.
+            let (kind, before) = (range.state.kind(), std::mem::take(&mut range.changed));
             change(range);
-            if range.changed > changed {
+            if range.changed > 0 {
                 note_change(&mut self.changes, range.changed, &range.span);
             }
+            range.changed = range.changed.max(before);
             if range.state.kind() != kind {
                 leave(&mut self.tallies, kind, &range.span);
                 enter(&mut self.tallies, range.state.kind(), &range.span);

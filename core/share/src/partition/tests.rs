@@ -229,6 +229,15 @@ fn the_back_off_doubles_up_to_its_limit_also_after_a_lock_has_run_out() {
 }
 
 #[test]
+fn a_release_beside_a_renewal_is_stored() {
+    let mut story = Story::new(|_| {});
+    story.take("a", 3, true);
+    story.ack("a", &[(0, 0, RENEW), (1, 1, RELEASE)]).unwrap();
+    let released = stored(1, 2, DeliveryState::Available, 1);
+    assert!(story.write().ranges.contains(&released));
+}
+
+#[test]
 fn the_maximum_cuts_neither_the_first_back_off_nor_its_jitter() {
     let mut story = Story::new(|config| config.backoff_ms = 300_000);
     story.take("a", 200, true);

@@ -50,7 +50,7 @@ impl<'a> Verdict<'a> {
             }
             AckKind::Renew => {
                 self.counters.renewed += records;
-                range.changed = range.changed.max(self.change);
+                range.changed = self.change;
                 if let State::Held { until, .. } = &mut range.state {
                     *until = now.plus_ms(self.config.lock_duration_ms.into());
                 }

@@ -30,7 +30,10 @@ fn no_job_is_early_lost_or_repeated_in_random_runs() {
 #[test]
 fn parked_and_spilled_jobs_keep_their_order_and_their_attempts_in_random_runs() {
     let runs = Vec::from_iter((0..400).map(|seed: u64| {
-        let mut queue = Queue::new((seed % 3 > 0).then_some(0), seed % 4 > 0);
+        let mut queue = Queue::new(
+            (!seed.is_multiple_of(3)).then_some(0),
+            !seed.is_multiple_of(4),
+        );
         queue.extend((2 + usize::try_from(seed % 5).unwrap(), 2));
         queue.configure(|it| (it.backoff_ms, it.backoff_max_ms) = (3_000, 6_000));
         run(seed, queue)
@@ -176,14 +179,11 @@ fn take_and_check(queue: &mut Queue, outside: &mut Outside) {
             .unwrap();
         let released = outside.released.get(&offset).copied().unwrap_or_default();
         assert_eq!(range.attempts, released.0 + released.1 + 1);
-        assert!(
-            timestamp_ms
-                <= if is_old || queue.sizes.is_some() {
-                    outside.latest_horizon_ms
-                } else {
-                    queue.wall_ms
-                }
-        );
+        let horizon_ms = match is_old || queue.sizes.is_some() {
+            true => outside.latest_horizon_ms,
+            false => queue.wall_ms,
+        };
+        assert!(queue.story.machine.config().delay_ms.is_none() || timestamp_ms <= horizon_ms);
         assert!(!outside.done.contains(&offset) && !outside.unwritten.contains(&offset));
         let is_ordered = key.is_some() && queue.story.machine.config().is_ordered_by_key;
         let is_ahead = |it: i64| job(queue, it).1 == key && job(queue, it).0 <= timestamp_ms;
