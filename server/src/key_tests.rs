@@ -8,6 +8,7 @@ use chronik_model::config::{
     BrokerConfig, ConfigKey, Effect, Layers, TopicConfig, TopicTiering, broker_keys, process_keys,
     topic_keys, validate,
 };
+use chronik_model::table::TableState;
 
 use crate::manual::{PRODUCT, SERVER_CRATES, repository};
 
@@ -51,7 +52,8 @@ fn keys_are_marked_as_honoured_where_something_reads_them() {
         }
     }
     for key in topic_keys() {
-        if changes_settings(key, false) != (key.effect == Effect::Honoured) {
+        let read = TableState::KEYS.contains(&key.name) || changes_settings(key, false);
+        if read != (key.effect == Effect::Honoured) {
             wrong.push(key.name);
         }
     }

@@ -474,15 +474,9 @@ fn store(
     check(failed.first().copied().unwrap_or(0), None, what)
 }
 
-fn setting(client: &mut Client, group: &str, key: &str) -> ClientResult<Option<String>> {
-    let resource = ConfigResource::Group(group.to_owned());
-    let mut entries = configs::entries(client, &resource, &[])?.into_iter();
-    Ok(entries.find(|it| it.key == key).and_then(|it| it.value))
-}
-
 /// The topic that the settings of a group name for its dead letters.
 fn letters_topic(client: &mut Client, group: &str) -> ClientResult<TopicName> {
-    let name = setting(client, group, TOPIC_KEY)?;
+    let name = shared::setting(client, group, TOPIC_KEY)?;
     name.and_then(|it| parse_topic(&it).ok()).ok_or_else(|| {
         ClientError::Usage(format!(
             "group {group} keeps no given-up records, and has no {TOPIC_KEY}. Name the topic of its dead letters with --from"

@@ -305,7 +305,7 @@ pub(crate) fn ordered_backlogs(
 }
 
 /// `None` if the brokers have no such key.
-fn setting(client: &mut Client, group: &str, key: &str) -> ClientResult<Option<String>> {
+pub(super) fn setting(client: &mut Client, group: &str, key: &str) -> ClientResult<Option<String>> {
     let all = configs::entries(client, &ConfigResource::Group(group.to_owned()), &[])?;
     Ok(all
         .into_iter()

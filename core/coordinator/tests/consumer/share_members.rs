@@ -131,7 +131,7 @@ fn a_partition_that_is_added_starts_at_0() {
 }
 
 #[test]
-fn a_deleted_topic_is_forgotten_and_its_successor_is_new() {
+fn a_deleted_topic_is_forgotten_and_its_successor_is_read_whole() {
     let mut shares = Shares::new(&[("a", 2)]);
     let (epoch, _) = shares.join("m", &["a"]);
     shares.world.topics.delete("a");
@@ -141,7 +141,7 @@ fn a_deleted_topic_is_forgotten_and_its_successor_is_new() {
     assert!(shares.starts().is_empty());
     shares.world.topics.replace("a", 3);
     assert_eq!(shares.join("m", &["a"]).1, 3);
-    assert_eq!(shares.starts(), [-1; 3]);
+    assert_eq!(shares.starts(), [0; 3]);
 }
 
 #[test]

@@ -9,8 +9,9 @@ use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::shares::{CancelRequest, Field};
 
-use super::{Run, Source, read_as, setting};
+use super::{Run, Source, read_as};
 use crate::groups::Stored;
+use crate::groups::shared::setting;
 
 impl Run<'_> {
     /// Takes those of one partition, in which the group has finished all records below `start`.
