@@ -1,7 +1,8 @@
 //! What an operator does to records: look at them, cancel them, or have them run before their time.
 //!
 //! Offsets that are to run now are stored as *early*, until a scan has shown their records. One that is waiting then becomes
-//! available, and the same write has the schedule remember it as cancelled. So it does not come again at its time.
+//! available, and the same write has the schedule remember it as cancelled. So it does not come again at its time. One whose
+//! key is parked becomes *hastened* instead, and a sweep takes it in its turn.
 
 use chronik_model::share_change::{RecordAction, Standing, StandingSpan};
 use chronik_model::{ErrorCode, Offset};
@@ -71,42 +72,58 @@ impl SharePartition {
         (!is_unsure && self.room() > 0).then(|| first.start..first.end.min(self.ranges.end()))
     }
 
-    /// New records come into flight up to this offset, so that none passes an early one of its key.
-    pub(super) fn end_of_new(&self) -> Offset {
-        match self.early.as_slice().first() {
-            Some(first) if self.order.is_some() && first.start < self.ranges.end() => first.start,
-            Some(first) if self.order.is_some() => first.end,
-            Some(_) | None => Offset(i64::MAX),
+    /// Whether new records have to wait, so that none passes an early one of its key.
+    pub(super) fn awaits_early(&self) -> bool {
+        let first = self.early.as_slice().first();
+        self.order.is_some() && first.is_some_and(|it| it.start < self.ranges.end())
+    }
+
+    /// Has the schedule forget a record that runs now. Returns whether it could.
+    pub(super) fn unschedule(&mut self, record: &Seen) -> bool {
+        let span = record.offset..record.offset.next();
+        !self.schedule.has_cancelled(&span)
+            && self.schedule.cancel(&span, self.unseen_from()).is_ok()
+    }
+
+    /// Takes such a record if its key is parked.
+    pub(super) fn hastens(&mut self, record: &Seen) -> bool {
+        let is_parked = self.parked.keeps_early(record);
+        if is_parked {
+            self.hastened.add(record.offset..record.offset.next());
         }
+        is_parked
     }
 
     /// Takes all records from the first early offset to `end`.
     pub(super) fn admit_early(&mut self, mut end: Offset, records: &[Seen]) {
-        let change = self.next_change();
+        let (change, mut crowded) = (self.next_change(), None);
         for record in records {
-            let span = record.offset..record.offset.next();
             if self.ranges.kind_at(record.offset).is_none()
                 && self.schedule.is_waiting(record)
-                && self.schedule.cancel(&span, self.unseen_from()).is_ok()
+                && self.unschedule(record)
+                && !self.hastens(record)
             {
-                self.ranges.change(span, |range| {
-                    (range.state, range.changed) = (State::Available, change);
-                });
-                self.join(record);
-                if self.room() <= 0 {
+                self.bring_back(record, i64::MAX, change);
+                crowded = self.crowded_key(record);
+                if crowded.is_some() || self.room() <= 0 {
                     end = record.offset.next();
                     break;
                 }
             }
         }
         self.early.remove(&(Offset::ZERO..end));
+        if let Some(key) = crowded {
+            self.park(key);
+        }
     }
 
-    /// Forgets the early offsets before the first that may be waiting.
+    /// Forgets the early offsets before the first that may be waiting, and the hastened ones before the first parked one.
     pub(super) fn trim_early(&mut self) {
-        let first = self.schedule.span().map(|it| it.start);
-        let first = first.unwrap_or_else(|| self.ranges.end());
-        self.early.remove(&(Offset::ZERO..first));
+        let (waiting, end) = (self.schedule.span().map(|it| it.start), self.ranges.end());
+        self.early.remove(&(Offset::ZERO..waiting.unwrap_or(end)));
+        if !self.hastened.as_slice().is_empty() {
+            (self.hastened).remove(&(Offset::ZERO..self.parked.first().unwrap_or(end)));
+        }
     }
 
     fn cancel_each(&mut self, spans: &Spans, most: usize) -> Result<(), ErrorCode> {
@@ -138,7 +155,8 @@ impl SharePartition {
     }
 
     fn check_room(&self, new: usize, most: usize) -> Result<(), ErrorCode> {
-        let taken = (self.schedule.cancelled_spans()).saturating_add(most_cancelled(&self.early));
+        let stored = self.schedule.cancelled_spans() + self.hastened.as_slice().len();
+        let taken = stored.saturating_add(most_cancelled(&self.early));
         match new == 0 || taken.saturating_add(new) <= most {
             true => Ok(()),
             false => Err(ErrorCode::PolicyViolation),
@@ -201,8 +219,14 @@ impl SharePartition {
                 None => until(end, Standing::Due, timed.horizon_ms),
             };
         }
+        let (hastened, hastened_end) = locate(self.hastened.as_slice(), start, |it| it);
+        if hastened.is_some() {
+            return until(hastened_end, Standing::Due, None);
+        }
         let range = self.ranges.within(start..start.next()).next();
-        let end = end.min(range.map_or_else(|| self.ranges.start(), |it| it.span.end));
+        let end = end
+            .min(hastened_end)
+            .min(range.map_or_else(|| self.ranges.start(), |it| it.span.end));
         let standing = match range.and_then(|it| it.state.kind()) {
             Some(RangeState::Available | RangeState::Blocked) => Standing::Due,
             Some(RangeState::Delayed) => Standing::Waiting,

@@ -34,6 +34,7 @@ impl SharePartition {
         (loaded.schedule, loaded.losses) = (Schedule::load(supplement, start), supplement.losses);
         loaded.given_up = supplement.extension.given_up.clone();
         loaded.early = supplement.extension.early.clone();
+        loaded.hastened = supplement.extension.hastened.clone();
         let mut backlog = supplement.extension.backlog.clone();
         // Records that have only come into flight are not stored.
         let seen = backlog.keys.iter().map(|it| it.goal.end);
@@ -56,6 +57,7 @@ impl SharePartition {
     pub fn cut(&mut self, end: Offset) {
         self.given_up.remove(&(end..Offset(i64::MAX)));
         self.early.remove(&(end..Offset(i64::MAX)));
+        self.hastened.remove(&(end..Offset(i64::MAX)));
         let mut supplement = self.schedule.stored();
         if end < self.ranges.end() || supplement.cancelled.iter().any(|it| end < it.span.end) {
             self.ranges.cut(end);
@@ -166,6 +168,7 @@ impl SharePartition {
         }
         supplement.extension.given_up = self.given_up.clone();
         supplement.extension.early = self.early.clone();
+        supplement.extension.hastened = self.hastened.clone();
         supplement.extension.backlog.keys = self.parked.stored();
         supplement.losses = Losses {
             given_up: self.losses.given_up.saturating_add(self.counters.discarded),

@@ -90,6 +90,8 @@ pub struct SharePartition {
     given_up: GivenUp,
     /// Offsets whose waiting records are to run now.
     early: Spans,
+    /// Such records that are parked.
+    hastened: Spans,
     changes: u64,
     confirmed: u64,
     /// Writes replace the whole state until this change is confirmed.
@@ -270,6 +272,7 @@ impl SharePartition {
         }
         let change = self.next_change();
         let spilled = self.finish_spilled(&(start..log_start), change);
+        let spilled = spilled + self.hastened.remove(&(start..log_start));
         let expired = &mut self.counters.expired;
         let parked = self.parked.keep(&(log_start..Offset(i64::MAX)));
         *expired = expired.saturating_add(spilled.saturating_add(parked));
@@ -368,6 +371,7 @@ impl SharePartition {
             losses: Losses::default(),
             given_up: GivenUp::default(),
             early: Spans::default(),
+            hastened: Spans::default(),
             changes: 0,
             confirmed: 0,
             whole_until: 0,

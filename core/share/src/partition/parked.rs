@@ -79,12 +79,19 @@ impl Parked {
         let Some(ParkedKey { later, .. }) = record.key.and_then(|it| self.keys.get_mut(&it)) else {
             return false;
         };
-        let own = record.offset..record.offset.next();
-        later.span = match later.span.is_empty() {
-            true => own,
-            false => hull(&later.span, &own),
-        };
+        widen(later, record.offset);
         later.records = later.records.saturating_add(1);
+        true
+    }
+
+    /// Has a sweep come by a record that runs before its time, if its key is parked. It is not counted here.
+    pub(super) fn keeps_early(&mut self, record: &Seen) -> bool {
+        let Some(key) = record.key.and_then(|it| self.keys.get_mut(&it)) else {
+            return false;
+        };
+        if !key.unread.span.contains(&record.offset) {
+            widen(&mut key.later, record.offset);
+        }
         true
     }
 
@@ -170,9 +177,13 @@ impl SharePartition {
         let (change, quota) = (self.next_change(), self.quota());
         let mut full = BTreeSet::<KeyHash>::new();
         for record in records {
+            let (own, is_hastened) = (
+                record.offset..record.offset.next(),
+                self.hastened.contains(record.offset),
+            );
             let is_its = |key: &KeyHash| {
                 let parked = self.parked.keys.get(key).filter(|_| !full.contains(key));
-                parked.is_some_and(|it| is_swept(it, span.start, record))
+                parked.is_some_and(|it| is_swept(it, span.start, record, is_hastened))
             };
             let Some(key) = record.key.filter(is_its) else {
                 continue;
@@ -183,8 +194,10 @@ impl SharePartition {
                 unread.span.start = record.offset;
                 full.insert(key);
             } else {
-                unread.records = unread.records.saturating_sub(1);
-                if !(self.schedule).has_cancelled(&(record.offset..record.offset.next())) {
+                unread.records = unread.records.saturating_sub((!is_hastened).into());
+                if self.hastened.remove(&own) > 0 {
+                    self.bring_back(record, i64::MAX, change);
+                } else if !self.schedule.has_cancelled(&own) {
                     self.bring_back(record, due_ms, change);
                 }
             }
@@ -226,11 +239,19 @@ impl SharePartition {
     }
 }
 
+fn widen(part: &mut Part, offset: Offset) {
+    let own = offset..offset.next();
+    part.span = match part.span.is_empty() {
+        true => own,
+        false => hull(&part.span, &own),
+    };
+}
+
 /// Whether the sweep of its key takes a record of a read that began at `from`.
-fn is_swept(key: &ParkedKey, from: Offset, record: &Seen) -> bool {
+fn is_swept(key: &ParkedKey, from: Offset, record: &Seen, is_hastened: bool) -> bool {
     let (offset, timestamp_ms) = (record.offset, record.timestamp_ms);
     from <= key.unread.span.start
         && key.unread.span.contains(&offset)
-        && key.goal.has(offset, timestamp_ms)
-        && !key.taken.has(offset, timestamp_ms)
+        && (is_hastened
+            || (key.goal.has(offset, timestamp_ms) && !key.taken.has(offset, timestamp_ms)))
 }

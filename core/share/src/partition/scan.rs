@@ -233,6 +233,7 @@ impl SharePartition {
             remembered.map_err(|()| ErrorCode::PolicyViolation)?;
         }
         self.given_up.remove(&span);
+        self.hastened.remove(&span);
         let change = self.next_change();
         self.finish_spilled(&span, change);
         self.ranges.change(span, |range| {
@@ -365,8 +366,8 @@ impl SharePartition {
         }
         self.follow_clock(wall_ms);
         let cursor_ms = (self.schedule).cursor_for_new(self.reach_ms(wall_ms), self.is_extended)?;
-        let takes_new = self.is_scanned() && self.room_for_new() > 0;
-        takes_new.then_some((end..self.end_of_new(), Purpose::New { cursor_ms }))
+        let takes_new = self.is_scanned() && self.room_for_new() > 0 && !self.awaits_early();
+        takes_new.then_some((end..Offset(i64::MAX), Purpose::New { cursor_ms }))
     }
 
     /// Records and cursors change in one write, so a new leader has each record either waiting or available.
@@ -393,10 +394,14 @@ impl SharePartition {
         let (first, change, mut plain) = (self.ranges.end(), self.changes + 1, 0);
         let mut crowded = None;
         for record in records {
-            if self.schedule.add_new(record, cursor_ms) && !self.parked.keeps(record) {
+            let is_early = self.early.contains(record.offset);
+            let would_wait = is_early && record.timestamp_ms > cursor_ms && self.unschedule(record);
+            let is_due = self.schedule.add_new(record, cursor_ms);
+            if (is_due && !self.parked.keeps(record)) || (would_wait && !self.hastens(record)) {
+                let due_ms = if is_early { i64::MAX } else { due_ms };
                 self.ranges.finish_to(record.offset, change);
                 self.ranges.extend_to(record.offset.next());
-                plain += i64::from(!self.enter(record, due_ms, change));
+                plain += i64::from(!self.enter(record, due_ms, change) && !is_early);
                 crowded = self.crowded_key(record);
                 if crowded.is_some() || self.room_for_new() <= 0 {
                     end = record.offset.next();
@@ -406,6 +411,7 @@ impl SharePartition {
         }
         self.ranges.finish_to(end, change);
         self.schedule.end_new(first..end, cursor_ms);
+        self.early.remove(&(first..end));
         // Records that only come into flight need no write: a new leader finds them again.
         if plain < end.since(first) {
             self.next_change();

@@ -160,7 +160,7 @@ impl SharePartition {
             start,
             end,
             delayed_in_log: delayed,
-            blocked_in_log: behind.saturating_add(supplement.extension.backlog.records()),
+            blocked_in_log: behind.saturating_add(supplement.in_backlog()),
             first_in_log: self.first_in_log(),
             is_full: !self.spill.is_empty() && self.free_locks() > 0 && self.room() <= 0,
             finished: (end.since(start) - self.ranges.unfinished()).unsigned_abs(),

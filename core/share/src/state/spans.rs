@@ -19,6 +19,19 @@ impl Spans {
         &self.0
     }
 
+    /// Whether it has this offset.
+    #[must_use]
+    pub fn contains(&self, offset: Offset) -> bool {
+        let behind = self.0.get(self.0.partition_point(|it| it.end <= offset));
+        behind.is_some_and(|it| it.start <= offset)
+    }
+
+    /// How many offsets it has.
+    #[must_use]
+    pub fn offsets(&self) -> u64 {
+        self.0.iter().map(|it| it.end.0.abs_diff(it.start.0)).sum()
+    }
+
     /// Adds offsets.
     pub fn add(&mut self, span: Span) {
         if span.is_empty() {

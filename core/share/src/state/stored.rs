@@ -193,7 +193,7 @@ impl StoredState {
     /// How many offsets from the start offset on are no lag: they are finished, or their time has not come.
     #[must_use]
     pub fn not_lagging(&self) -> i64 {
-        let backlog = self.supplement.extension.backlog.records();
+        let backlog = self.supplement.in_backlog();
         (self.finished).saturating_sub_unsigned(backlog.saturating_add(self.supplement.due()))
     }
 }

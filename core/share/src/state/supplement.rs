@@ -43,6 +43,8 @@ pub struct Extension {
     pub given_up: GivenUp,
     /// Offsets whose waiting records are to run now, and have not been read for that yet.
     pub early: Spans,
+    /// Those that have been read, and are parked behind their keys. They are also cancelled, so that their time brings nothing.
+    pub hastened: Spans,
     /// The records that are due, and wait in the log.
     pub backlog: Backlog,
 }
@@ -51,6 +53,7 @@ fields! { own:
     struct Extension {
         given_up,
         early,
+        hastened,
         backlog,
     }
 }
@@ -103,6 +106,7 @@ impl Supplement {
         self.cancelled.retain_mut(|it| shorten(&mut it.span));
         self.extension.given_up.remove(&(end..Offset(i64::MAX)));
         self.extension.early.remove(&(end..Offset(i64::MAX)));
+        self.extension.hastened.remove(&(end..Offset(i64::MAX)));
         self.extension.backlog.keep(&(Offset::ZERO..end));
         if self.stretches.is_empty() {
             (self.waiting, self.earliest_ms) = (0, 0);
@@ -114,6 +118,12 @@ impl Supplement {
     #[must_use]
     pub fn hides_records(&self) -> bool {
         !self.stretches.is_empty() || self.extension.backlog.span().is_some()
+    }
+
+    /// How many records are parked or spilled.
+    #[must_use]
+    pub fn in_backlog(&self) -> u64 {
+        (self.extension.backlog.records()).saturating_add(self.extension.hastened.offsets())
     }
 
     /// How many of the waiting records are due, and wait only for room.

@@ -260,7 +260,8 @@ impl Run {
                 *state = State::Archiving(DeadCause::Exhausted);
             }
         }
-        while self.model.pop_if(|it| *it == NEW).is_some() {}
+        let known = place(ranges.last().map_or(0, |it| it.end.0));
+        while self.model.len() > known && self.model.pop_if(|it| *it == NEW).is_some() {}
     }
 
     fn compare(&self, seed: u64, step: u32) {

@@ -60,6 +60,33 @@ fn an_operator_can_tell_parked_jobs_from_finished_ones_and_cancel_them() {
 }
 
 #[test]
+fn jobs_that_run_now_stay_behind_the_backlog_of_their_key_and_stop_no_other() {
+    for (due, waiting) in [(600, 200), (0, 17_000)] {
+        let mut queue = extended(Some(0), true);
+        for (count, timestamp_ms) in [(due, 0), (waiting, MONTH_MS)] {
+            for _ in 0..count / 100 {
+                queue.produce(&[(timestamp_ms, Some(1)); 100]);
+            }
+        }
+        let (end, machine) = (queue.end(), &mut queue.story.machine);
+        let spans = [Offset(due)..end];
+        (machine.change(0, RecordAction::RunNow, &spans, usize::MAX)).unwrap();
+        queue.produce(&[(0, Some(2))]);
+        queue.scan();
+        queue.commit();
+        assert_eq!(queue.supplement.in_backlog().cast_signed(), end.0 - 256);
+        queue.fail_over();
+        queue.rebuild(usize::MAX);
+        assert_eq!(queue.take(10), [0, end.0]);
+        for offset in 1..800 {
+            queue.ack(&[offset - 1], ACCEPT);
+            queue.story.confirm();
+            assert_eq!(queue.take(10), [offset]);
+        }
+    }
+}
+
+#[test]
 fn jobs_in_a_back_off_take_a_few_bits_and_keep_their_keys() {
     let mut queue = extended(None, true);
     queue.configure(|it| (it.backoff_ms, it.backoff_max_ms) = (HOUR_MS, HOUR_MS));

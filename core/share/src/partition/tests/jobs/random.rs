@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use chronik_model::share_change::RecordAction;
+
 use super::*;
 use crate::state::MAX_STRETCHES;
 
@@ -16,6 +18,8 @@ struct Outside {
     /// How often each was released: by what is written, and since.
     released: BTreeMap<i64, (i16, i16)>,
     has_cancelled: bool,
+    /// They were told to run now.
+    early: BTreeSet<i64>,
     /// Whether a write has had a parked key, and a chunk.
     has_stored: (bool, bool),
 }
@@ -154,6 +158,10 @@ fn step(queue: &mut Queue, outside: &mut Outside, rng: &mut Rng) {
                 outside.unwritten.extend(span.start.0..span.end.0);
             }
         }
+        18 if queue.sizes.is_some() && queue.jobs.len() > 40 => {
+            let first = Offset(draw(queue.jobs.len() as u64));
+            run_now(queue, outside, first..queue.end().min(first + 9));
+        }
         _ => {
             queue.fail_over();
             (outside.held, outside.unwritten) = Default::default();
@@ -162,11 +170,23 @@ fn step(queue: &mut Queue, outside: &mut Outside, rng: &mut Rng) {
     }
 }
 
+fn run_now(queue: &mut Queue, outside: &mut Outside, span: Span) {
+    outside.has_cancelled = true;
+    outside.early.extend(span.start.0..span.end.0);
+    let machine = &mut queue.story.machine;
+    (machine.change(queue.wall_ms, RecordAction::RunNow, &[span], usize::MAX)).unwrap();
+}
+
 fn take_and_check(queue: &mut Queue, outside: &mut Outside) {
     let job = |queue: &Queue, offset: i64| queue.jobs[usize::try_from(offset).unwrap()];
     let was_in_flight = queue.story.machine.view(queue.story.now).ranges;
     for offset in queue.take(4) {
         let (timestamp_ms, key) = job(queue, offset);
+        let timestamp_ms = if outside.early.contains(&offset) {
+            0
+        } else {
+            timestamp_ms
+        };
         let is_old = was_in_flight
             .iter()
             .any(|it| (it.first.0..=it.last.0).contains(&offset));
