@@ -81,8 +81,9 @@ impl Queue {
         (self.waits).fetched(scene, request.sent, acquired.lent.is_empty());
         let steady_from = self.steady_from(scene);
         let calm_from = scene.calm_from.max(steady_from);
-        // An answer waits for the acknowledgements of its request.
-        let only_waits = request.is_sure && request.ask.acks.is_empty();
+        // An answer waits for the write of its request's acknowledgements, and with order by key for that of its locks.
+        let only_waits =
+            request.is_sure && request.ask.acks.is_empty() && !scene.group.jobs.is_ordered;
         let waited = (request.sent.max(calm_from), scene.now);
         let times = acquired.lent.iter().filter_map(|lent| {
             let since = self.available_since(scene, acquired, lent)?;

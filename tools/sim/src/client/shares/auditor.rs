@@ -100,7 +100,8 @@ async fn accept(client: &mut Client, member: &mut Member<'_>, broker: BrokerId) 
         wait_ms: if is_long { 1_000 } else { 50 },
         max_records: 500,
         max_bytes: 1 << 20,
-        is_exact: false,
+        // Otherwise each last attempt would wait for the turn of its node.
+        is_exact: client.is_cluster(),
     });
     let mut wish = Wish::at(broker);
     let fetch = Wish {
