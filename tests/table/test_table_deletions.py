@@ -13,8 +13,10 @@ from support.admin import admin, create_topic, delete_records, set_config
 from support.clusters import Cluster
 from support.commands import said_by
 from support.deadline import PATIENCE_S, watch
+from support.requests import ask
 from support.harness import SMALL, ChronikBroker
 from support.producing import deliver, new_producer, transactional, write_records
+from support.routes import call
 from table.lakes import ON_S3, TABLE, UPSERT, Lake, Row, consumed, numbered, raw
 from table.test_table_gaps import OFF, ONE_HOUR, values
 from table.test_table_rollbacks import commit_of_another_engine, make_current, wait_stopped
@@ -29,6 +31,12 @@ DELETION_S = 60
 def delete(bootstrap: str) -> None:
     client = admin(bootstrap)
     client.delete_topics(["t"], operation_timeout=DELETION_S)["t"].result(DELETION_S)
+
+
+def reason(lake: Lake) -> str:
+    """The version of DeleteTopics that librdkafka sends has no message."""
+    (answer,) = call(lake.broker, ask("DeleteTopics", "", topics=[{"name": "t"}], timeoutMs=30_000))["responses"]
+    return answer["errorMessage"]
 
 
 def refusal(change: Callable[[], object]) -> str:
@@ -110,7 +118,8 @@ def test_no_acknowledged_record_slips_past_a_deletion(cluster: Cluster, tmp_path
 
 def test_a_stopped_table_keeps_its_topic_and_names_the_way_out(lake: Lake) -> None:
     stop(lake)
-    said = refusal(lambda: delete(lake.bootstrap))
+    refusal(lambda: delete(lake.bootstrap))
+    said = reason(lake)
     assert "mode append" in said and "chronik table drop t" in said and "chronik.table.enable=false" in said
     refusal(lambda: delete_records(lake.bootstrap, TopicPartition("t", 0, 3)))
     lake.write("t", numbered(6, 1))
@@ -124,7 +133,7 @@ def test_a_user_who_may_not_see_the_status_is_not_told_the_cause(new_lake: NewLa
     lake = new_lake(AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"})
     stop(lake)
     lake.run("acl", "create", "--allow=User:admin", "--operation=describe", "--cluster")
-    said = refusal(lambda: delete(lake.bootstrap))
+    said = reason(lake)
     assert "its table is stopped" in said and "mode append" not in said
 
 

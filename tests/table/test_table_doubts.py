@@ -12,6 +12,7 @@ from confluent_kafka.admin import AdminClient, NewPartitions
 from support.admin import set_config
 from support.commands import command, json_of, said_by
 from support.deadline import PATIENCE_S, watch
+from support.producing import deliver, new_producer
 from table.lakes import TABLE, UPSERT, Lake, Row, record
 from table.test_table_columns import allow_any_change, types_of
 from table.test_table_connect import TIME, VARIABLE, avro_type, json_type, twos
@@ -55,6 +56,19 @@ def test_a_key_that_moves_replaces_and_doubles_no_row(lake: Lake, change: str) -
     lake.broker.restart()
     lake.commit("t", [{"key": old, "value": "again"}])
     assert texts(lake) == ([b"again"] if change == "field" else [b"again", b"new"])
+
+
+@pytest.mark.parametrize(("old", "new"), [("plain", "avro"), ("avro", "plain"), ("int32", "int64")])
+def test_keys_of_another_converter_double_no_row(lake: Lake, old: str, new: str) -> None:
+    keys = {it: f'{{"schema":{{"type":"{it}"}},"payload":1}}' for it in ("int32", "int64")}
+    keys |= {"plain": '{"id":1}', "avro": avro_key(lake, record("Key", id="int"))(id=1)}
+    lake.create("t", UPSERT)
+    lake.commit("t", [{"key": keys[old], "value": "old"}])
+    lake.broker.restart()
+    status = stop(lake, [{"key": keys[new], "value": "new"}], "follow keys in another form")
+    assert texts(lake) == [b"old"]
+    go_on(lake, status)
+    assert texts(lake) == [b"new", b"old"]
 
 
 def test_a_split_stops_the_table_while_its_topic_keeps_the_records(new_lake: Any) -> None:
@@ -116,6 +130,18 @@ def test_a_placeholder_replaces_no_value(lake: Lake, kind: Any, value: Any, plac
     assert go_on(lake, status)["rejected_records"] == 1
     assert [(it["n"], it["body"] or None) for it in lake.values("t")] == [(2, None)]
     stop(lake, [update(3, placeholder)], "offset 2 of partition 0")
+
+
+@pytest.mark.parametrize("form", ["binary", "text", "json"])
+def test_a_placeholder_is_found_in_what_the_json_converter_writes(lake: Lake, form: str) -> None:
+    of = lambda **properties: {"type": "object", "properties": properties}
+    if form == "json":
+        lake.register("t", of(payload=of(after=of(id={"type": "integer"}, body={"type": "string"}))), "JSON")
+    update = lambda body: {"key": "k", "value": json.dumps({"payload": {"after": {"id": 1, "body": body}}})}
+    lake.create("t", UPSERT | {"chronik.table.format": form})
+    lake.commit("t", [update("real")])
+    stop(lake, [update(PLACEHOLDER)], "Debezium has not sent the value")
+    assert "real" in str(lake.values("t"))
 
 
 def test_a_truncation_among_partitions_stops_the_table(lake: Lake) -> None:
@@ -206,6 +232,20 @@ def test_a_running_table_follows_added_partitions(lake: Lake) -> None:
         at = {"value": str(partitions), "timestamp": 9_000 - partitions}
         lake.commit("t", [{"key": f"k{it}", "partition": it % partitions} | at for it in range(24)])
     watch("the last records", lambda: texts(lake), lambda it: it == [b"4"] * 24)
+
+
+def test_a_producer_that_knows_no_added_partition_yet_loses_no_update(lake: Lake) -> None:
+    lake.create("t", UPSERT | {"chronik.table.lag.ms": "100"}, partitions=2)
+    slow = new_producer(lake.bootstrap, {"linger.ms": 0})
+    deliver(slow, "t", [{"key": "x", "value": "x", "partition": 0}])
+    lake.settle("t")
+    grow(lake, 3)
+    deliver(new_producer(lake.bootstrap, {"linger.ms": 0}), "t", [{"key": "k", "value": "older", "partition": 2}])
+    deliver(slow, "t", [{"key": "k", "value": "newer", "partition": 0}])
+    # Only a writer that has read the first record before the second came knows their order.
+    if command(lake.bootstrap, "table", "flush", "t", status=None).returncode:
+        go_on(lake, lake.wait_trouble("t", "stopped", "a key has records in two partitions"))
+    assert texts(lake) == [b"newer", b"x"]
 
 
 def test_a_key_in_two_partitions_stops_the_table_unless_their_order_is_known(lake: Lake) -> None:

@@ -92,6 +92,7 @@ def test_keys_of_other_records_and_numbers_that_look_framed_stay_apart(lake: Lak
     lake.create("t", UPSERT)
     assert lake.commit_accepting("t", [{"key": it, "value": "v"} for it in keys * 2]) == [
         "keys of the records `Order` and `User` never replace each other",
+        "keys without a schema follow keys in another form, whose rows they miss",
         "a key can not be decoded, so it may miss its row",
     ]
     assert [it[2] for it in raw(lake.rows("t"))] == keys

@@ -162,7 +162,10 @@ impl EnabledTable {
     fn stopped(&self, client: &mut Client, ends: &[i64], reason: &str) -> ClientResult<()> {
         match self.offsets(client, START)? == ends {
             true => Ok(()),
-            false => Err(self.failure(&format!("it is stopped: {}", plain(reason)))),
+            false => Err(self.failure(&format!(
+                "it is stopped: {}",
+                plain(reason.trim_end_matches('.'))
+            ))),
         }
     }
 
@@ -265,7 +268,7 @@ pub(crate) fn flush_before(
         {
             let name = table.topic.to_string();
             let advice = format!(
-                ". Wait longer with --timeout. To go on without those records, first run: config set --topic {name} chronik.table.enable=false"
+                ". To go on without those records, first run: config set --topic {name} chronik.table.enable=false"
             );
             let error = ClientError::cannot(format!("{verb} {name}"), error).advising(advice);
             refused.push((name, Err(error)));

@@ -412,7 +412,7 @@ impl TableArgs {
         settings.extend(self.url.clone().map(|it| (Warehouse::URL.to_owned(), it)));
         if !settings.contains_key(Warehouse::URL) {
             return Err(ClientError::Usage(
-                "say where the tables are, with --url".to_owned(),
+                "say where the tables are, with --url. The cluster has no chronik.table.url, or you lack DescribeConfigs on it".to_owned(),
             ));
         }
         Warehouse::open(&settings, &std::env::temp_dir()).map_err(ClientError::Usage)

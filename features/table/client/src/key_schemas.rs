@@ -38,6 +38,8 @@ pub(crate) struct KeySchemas {
     missed: BTreeSet<SchemaId>,
     /// Those of all keys so far.
     types: Vec<KeyType>,
+    /// How they were written: `None` with a schema id, and otherwise [their own schema](embedded_schema).
+    forms: Vec<Option<Vec<u8>>>,
     identity: Vec<u8>,
 }
 
@@ -51,6 +53,7 @@ impl KeySchemas {
             known: BTreeMap::new(),
             missed: BTreeSet::new(),
             types: Vec::new(),
+            forms: Vec::new(),
             identity: Vec::new(),
         }
     }
@@ -67,14 +70,17 @@ impl KeySchemas {
         key: &[u8],
         gate: Option<Gate<'_>>,
     ) -> TableResult<Option<&[u8]>> {
-        let Some(framed) = Framed::find(None, key).filter(|it| it.id() != SchemaId::Id(0)) else {
-            return Ok(None);
+        let framed = match Framed::find(None, key).filter(|it| it.id() != SchemaId::Id(0)) {
+            Some(it) if self.decodes(client, key.len() == size_of::<i64>())? => it,
+            Some(_) | None => {
+                return self
+                    .note_form(Some(embedded_schema(key)), gate)
+                    .map(|()| None);
+            }
         };
-        if !self.decodes(client, key.len() == size_of::<i64>())? {
-            return Ok(None);
-        }
         self.fetch(client, framed.id())?;
         if self.decode(framed, gate)? {
+            self.note_form(None, gate)?;
             return Ok(Some(&self.identity));
         }
         if let Some(gate) = gate.filter(|_| !self.types.is_empty()) {
@@ -82,6 +88,26 @@ impl KeySchemas {
             gate.pass(Cause::Rejected, vec![reason.to_owned()])?;
         }
         Ok(None)
+    }
+
+    /// Keys in two forms never replace each other, as after a change of Connect's converter.
+    fn note_form(&mut self, form: Option<&[u8]>, gate: Option<Gate<'_>>) -> TableResult<()> {
+        if self.forms.iter().any(|it| it.as_deref() == form) {
+            return Ok(());
+        }
+        if let Some(gate) = gate.filter(|_| !self.forms.is_empty()) {
+            let words = match form {
+                None => "with a schema id".to_owned(),
+                Some([]) => "without a schema".to_owned(),
+                Some(it) => format!("with the schema {:.300}", String::from_utf8_lossy(it)),
+            };
+            let reason = format!("keys {words} follow keys in another form, whose rows they miss");
+            gate.pass(Cause::Keys, vec![reason])?;
+        }
+        if self.forms.len() < MAX_SCHEMAS {
+            self.forms.push(form.map(<[u8]>::to_vec));
+        }
+        Ok(())
     }
 
     /// Returns whether the key has a schema that it fits. Then [`Self::identity`] has been renewed.
@@ -167,6 +193,16 @@ impl KeySchemas {
             .insert(id, known.ok().map(|it| (it, BTreeMap::new())));
         Ok(())
     }
+}
+
+/// The schema that Connect's JSON converter writes before a key by default. It is empty for any other key.
+fn embedded_schema(key: &[u8]) -> &[u8] {
+    const NEXT: &[u8] = br#","payload":"#;
+    let rest = key.strip_prefix(br#"{"schema":"#).unwrap_or_default();
+    let end = rest.windows(NEXT.len()).position(|it| it == NEXT);
+    &rest[..end
+        .filter(|it| *it <= MAX_TEXT_BYTES / MAX_SCHEMAS)
+        .unwrap_or(0)]
 }
 
 fn silent(error: ClientError) -> TableError {

@@ -15,6 +15,8 @@ use chronik_table::{Offsets, Origin, Position, Progress, TableError, TableResult
 
 /// After so long, leaders and partitions are asked for again.
 const METADATA_TIME: Duration = Duration::from_secs(1);
+/// A batch waits so long for metadata that has its leader epoch. An attached topic has the epochs of another cluster.
+const EPOCH_TIME: Duration = Duration::from_secs(5);
 /// Of a batch and of a record, decompressed. Only one block of the codec and one record are in memory at a time.
 const LIMITS: (DecompressLimits, usize) = (
     DecompressLimits {
@@ -31,6 +33,8 @@ pub struct Source<'a> {
     origin: Origin,
     topic: Topic,
     metadata_at: Instant,
+    /// By partition: since when its next batch has had a leader epoch that the metadata lacks.
+    ahead_since: BTreeMap<PartitionIndex, Instant>,
     /// By partition, as last seen.
     stable_ends: BTreeMap<i32, i64>,
     /// By partition, the offsets from its first open transaction on, and since when that has been the first in ms since 1970.
@@ -83,6 +87,7 @@ impl<'a> Source<'a> {
             client,
             topic,
             metadata_at: Instant::now(),
+            ahead_since: BTreeMap::new(),
             stable_ends: BTreeMap::new(),
             unstable: BTreeMap::new(),
             tombstones: Tombstones {
@@ -251,7 +256,11 @@ impl<'a> Source<'a> {
     }
 
     fn refresh(&mut self) -> TableResult<()> {
-        if self.metadata_at.elapsed() < METADATA_TIME {
+        let is_wanted = self
+            .ahead_since
+            .values()
+            .any(|it| it.elapsed() < EPOCH_TIME);
+        if self.metadata_at.elapsed() < METADATA_TIME && !is_wanted {
             return Ok(());
         }
         self.client.forget_topic(&self.topic.name);
@@ -343,6 +352,9 @@ impl<'a> Source<'a> {
         for (number, batch) in batches(&records).enumerate() {
             let mut position = progress.position(index.0);
             let batch = batch.map_err(|why| bad_batch(index, position.offset + 1, why))?;
+            if self.awaits_metadata(index, batch.header().leader_epoch()) {
+                break;
+            }
             if number == 0 {
                 self.check_continues(index, position, within(&batch, 0).epoch)?;
             }
@@ -360,6 +372,17 @@ impl<'a> Source<'a> {
             }
         }
         Ok(())
+    }
+
+    /// More partitions raise the epoch of the old ones. So no record from after that is read without knowing of them.
+    fn awaits_metadata(&mut self, index: PartitionIndex, epoch: LeaderEpoch) -> bool {
+        let known = self.topic.partition(index).map(|it| it.leader_epoch);
+        if known.is_none_or(|it| epoch <= it || it == LeaderEpoch::NONE) {
+            self.ahead_since.remove(&index);
+            return false;
+        }
+        let since = self.ahead_since.entry(index).or_insert_with(Instant::now);
+        since.elapsed() < EPOCH_TIME
     }
 
     fn note_ends(&mut self, partition: i32, stable_end: i64, end: i64) {

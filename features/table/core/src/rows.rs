@@ -215,7 +215,8 @@ impl Shredder {
             Err(error) => return self.reject(record, None, &error, gate, rows),
         };
         let checked = value.filter(|_| self.upsert);
-        let lacking = checked.and_then(|it| placeholder::erase(&mut self.tape, it.0));
+        let is_plain = matches!(content, Content::Plain(..));
+        let lacking = checked.and_then(|it| placeholder::erase(&mut self.tape, it.0, is_plain));
         if let Some(why) = &lacking {
             gate.pass(Cause::Placeholder, vec![why.clone()])?;
         }

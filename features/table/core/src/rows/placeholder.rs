@@ -14,9 +14,14 @@ const TEXTS: [&str; 5] = [
     r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
 ];
 
-/// Makes each member of `row` null that is a placeholder. Returns that in words, if there was one.
-pub(super) fn erase(tape: &mut Tape, row: usize) -> Option<String> {
-    let nodes = Vec::from_iter(tape.parts(row).filter(|it| is_placeholder(tape, *it)));
+/// Makes each member of `row` null that is a placeholder, at any depth. A value that `is_plain` has no members, and counts if it
+/// has one in JSON. Returns that in words, if there was one.
+pub(super) fn erase(tape: &mut Tape, row: usize, is_plain: bool) -> Option<String> {
+    let mut nodes = Vec::new();
+    match is_plain {
+        true => nodes.extend(tape.parts(row).filter(|it| quotes_one(tape.leaf_at(*it)))),
+        false => find(tape, row, &mut nodes),
+    }
     if nodes.is_empty() {
         return None;
     }
@@ -25,6 +30,25 @@ pub(super) fn erase(tape: &mut Tape, row: usize) -> Option<String> {
         tape.set_null(node);
     }
     Some(format!("Debezium has not sent the value of {names:.300}"))
+}
+
+fn find(tape: &Tape, object: usize, found: &mut Vec<usize>) {
+    for part in tape.parts(object) {
+        if is_placeholder(tape, part) {
+            found.push(part);
+        } else if tape.is_object(part) {
+            find(tape, part, found);
+        }
+    }
+}
+
+fn quotes_one(leaf: Option<Leaf<'_>>) -> bool {
+    let text = match leaf {
+        Some(Leaf::Text(text)) => text,
+        Some(Leaf::Bytes(bytes)) => str::from_utf8(bytes).unwrap_or_default(),
+        Some(_) | None => "",
+    };
+    TEXTS[..2].iter().any(|it| text.contains(it))
 }
 
 /// A map has it as its only entry. An array has it as its only item, or has an item for each of its bytes.
