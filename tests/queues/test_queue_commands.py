@@ -16,6 +16,7 @@ from support.clusters import Cluster
 from support.commands import command, json_of, output_of
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import SMALL, ChronikBroker
+from support.producing import deliver, transactional
 from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
@@ -73,6 +74,45 @@ def test_one_command_makes_a_queue_that_keeps_its_jobs(one_node: Cluster, topic:
     assert own_settings(at, "--group", topic) == settings | {"chronik.share.order": "none"}
     assert "topic alter" in command(at, "queue", "create", topic, "--partitions=7", status=2).stderr
     assert "config set" in command(at, "queue", "create", topic, "--config=retention.ms=1", status=3).stderr
+
+
+def test_a_queue_has_dead_letters_that_work_or_none(one_node: Cluster, topic: str):
+    at = one_node.bootstrap
+    assert "dlq." in command(at, "queue", "create", topic, f"--dead-letters={topic}.dead", status=3).stderr
+    assert "of their own" in command(at, "queue", "create", topic, f"--dead-letters={topic}", status=2).stderr
+    output_of(at, "queue", "create", topic, "--config=retention.ms=2592000000")
+    assert own_settings(at, "--topic", f"dlq.{topic}")["retention.ms"] == "2592000000"
+    for flag in ("--no-dead-letters", "--attempts=3"):
+        output_of(at, "queue", "create", topic, flag)
+        assert not own_settings(at, "--group", topic)["errors.deadletterqueue.topic.name"]
+
+
+@pytest.mark.parametrize("how", ["second topic", "beside a member", "added partition"])
+def test_a_queue_knows_each_new_partition_before_any_worker(one_node: Cluster, topic: str, how: str):
+    """Retention spares the jobs of those partitions that a group knows, and only there can they be cancelled."""
+    at, other, index = one_node.bootstrap, f"{topic}.other", int(how == "added partition")
+    output_of(at, "queue", "create", topic, "--delay=1h")
+    if how == "beside a member":
+        Member(Queue(at, topic, group=topic))
+    if how == "added partition":
+        output_of(at, "topic", "alter", other := topic, "--partitions=2")
+    else:
+        output_of(at, "queue", "create", other, f"--group={topic}")
+    queue = Queue(at, other, group=topic)
+    wait_until("its start", PATIENCE_S, lambda: index in queue.offsets())
+    schedule(queue, [now_ms()], [b"k"], index)
+    assert change(queue, "cancel", "--key=k", "--execute") == [(0, 0, "cancelled")]
+
+
+def test_a_key_is_cancelled_behind_an_open_transaction(one_node: Cluster, topic: str):
+    at = one_node.bootstrap
+    output_of(at, "queue", "create", topic)
+    producer = transactional(at, topic)
+    producer.begin_transaction()
+    deliver(producer, topic, [{"key": "other", "value": "open"}])
+    output_of(at, "produce", topic, "--key=k", "--delay=1h", "reminder")
+    assert change(Queue(at, topic, group=topic), "cancel", "--key=k", "--execute") == [(1, 1, "cancelled")]
+    producer.abort_transaction()
 
 
 def test_a_file_carries_a_queue_to_another_cluster(start_broker, tmp_path: Path):

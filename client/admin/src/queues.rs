@@ -18,6 +18,8 @@ use crate::topics::{self, NewTopic};
 
 const DAY_MS: i64 = 86_400_000;
 const DEAD_LETTERS: &str = "errors.deadletterqueue.topic.name";
+const WITHOUT: &str = ". To do without dead letters, add --no-dead-letters";
+const OFFSET_RESET: &str = "share.auto.offset.reset";
 const MAX_LOCK: &str = "group.share.max.record.lock.duration.ms";
 
 /// What a new queue is like.
@@ -94,28 +96,42 @@ impl NewQueue {
         );
         done.push(ensure_topic(client, &self.topic, &self.new, max_delay)?);
         if let Some(name) = &letters {
-            let (partitions, replicas, config) = (None, self.new.replicas, Vec::new());
+            // A dead letter lasts as long as the job that it stands for.
+            let kept = self.new.config.iter().filter(|it| it.key == "retention.ms");
+            let (partitions, replicas, config) = (None, self.new.replicas, kept.cloned().collect());
             let new = NewTopic {
                 partitions,
                 replicas,
                 config,
             };
             let takes_them = setting("errors.deadletterqueue.group.enable", Some(true), None);
-            let hint = ". To do without dead letters, add --no-dead-letters";
             done.push(
-                ensure_topic(client, name, &new, takes_them).map_err(|it| it.advising(hint))?,
+                ensure_topic(client, name, &new, takes_them).map_err(|it| it.advising(WITHOUT))?,
             );
         }
         if !alteration.values.is_empty() {
             done.extend(self.allow_lock(client, &alteration)?);
+            if let Some(why) = alteration.dry_run(client)?.warning() {
+                return Err(ClientError::No(format!("{why}{WITHOUT}")));
+            }
             alteration.send(client, false)?;
         }
-        if !exists {
+        let is_begun = exists && groups::has_started(client, group, &self.topic)?;
+        if !is_begun {
             // Retention spares its jobs from now on, and they can be cancelled before any worker has come.
             let whole = [TopicSelection::whole(&self.topic)];
-            groups::reset_shared(client, group, &whole, ResetTo::Earliest, true)?;
+            let to = match own.get(OFFSET_RESET).is_some_and(|it| it == "latest") {
+                true => ResetTo::Latest,
+                false => ResetTo::Earliest,
+            };
+            match groups::reset_shared(client, group, &whole, to, true) {
+                // Its members read the topic already.
+                Err(error) if error.code() == Some(ErrorCode::NonEmptyGroup) => {}
+                reset => drop(reset?),
+            }
         }
-        done.push(part("group", group, exists, &alteration));
+        let is_changed = !is_begun || !alteration.values.is_empty();
+        done.push(part("group", group, exists, is_changed));
         Ok(())
     }
 
@@ -124,6 +140,10 @@ impl NewQueue {
         let name = given.or_else(|| own.get(DEAD_LETTERS).cloned());
         let name = name.unwrap_or_else(|| format!("dlq.{}", self.topic));
         let name = Some(name).filter(|it| !it.is_empty() && !self.no_dead_letters);
+        if name.as_deref() == Some(self.topic.as_str()) {
+            let why = "dead letters need a topic of their own, or they would run again as jobs";
+            return Err(ClientError::Usage(why.to_owned()));
+        }
         (name.map(|it| parse_topic(&it)).transpose()).map_err(ClientError::Usage)
     }
 
@@ -138,8 +158,12 @@ impl NewQueue {
                 Some(10_000),
             ),
             setting("errors.deadletterqueue.copy.record.enable", None, copies),
-            setting(DEAD_LETTERS, letters, None),
-            setting("share.auto.offset.reset", None, Some("earliest")),
+            setting(
+                DEAD_LETTERS,
+                Some(letters.map_or("", TopicName::as_str)),
+                None,
+            ),
+            setting(OFFSET_RESET, None, Some("earliest")),
             setting("share.delivery.count.limit", self.attempts, None),
             setting("share.isolation.level", None, Some("read_committed")),
             setting("share.record.lock.duration.ms", self.lock, None),
@@ -159,7 +183,7 @@ impl NewQueue {
                 let raise = alteration(ConfigResource::BrokerDefault, &BTreeMap::new(), limit);
                 // The first refusal says what an administrator has to run.
                 raise.send(client, false).map_err(|_denied| error)?;
-                Ok(Some(part("brokers", MAX_LOCK, true, &raise)))
+                Ok(Some(part("brokers", MAX_LOCK, true, true)))
             }
             checked => checked.map(|()| None),
         }
@@ -189,7 +213,7 @@ fn ensure_topic(
     };
     match topics::create_one(client, name, &whole, false) {
         Err(error) if error.code() == Some(ErrorCode::TopicAlreadyExists) => {}
-        created => return created.map(|()| part("topic", name.as_str(), false, &all)),
+        created => return created.map(|()| part("topic", name.as_str(), false, true)),
     }
     let partitions = client.topic(name, IfMissing::Fail)?.partitions;
     let replicas = partitions.first().map_or(0, |it| it.replicas.len());
@@ -216,7 +240,12 @@ fn ensure_topic(
         }
         alteration.send(client, false)?;
     }
-    Ok(part("topic", name.as_str(), true, &alteration))
+    Ok(part(
+        "topic",
+        name.as_str(),
+        true,
+        !alteration.values.is_empty(),
+    ))
 }
 
 fn own_settings(
@@ -254,11 +283,11 @@ fn setting<T: ToString>(key: &str, given: Option<T>, usual: Option<T>) -> Settin
     (key.to_owned(), given, usual)
 }
 
-fn part(kind: &'static str, name: &str, existed: bool, alteration: &Alteration) -> QueuePart {
-    let result = match (existed, alteration.values.is_empty()) {
+fn part(kind: &'static str, name: &str, existed: bool, is_changed: bool) -> QueuePart {
+    let result = match (existed, is_changed) {
         (false, _) => "created",
-        (true, false) => "changed",
-        (true, true) => "unchanged",
+        (true, true) => "changed",
+        (true, false) => "unchanged",
     };
     let name = name.to_owned();
     QueuePart { kind, name, result }

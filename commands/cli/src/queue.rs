@@ -30,7 +30,7 @@ pub struct JobArgs {
     /// Topic of the records.
     #[arg(long, value_parser = parse_topic)]
     pub topic: TopicName,
-    /// The unfinished and waiting records with this key.
+    /// The unfinished, waiting and given-up records with this key.
     #[arg(short, long, group = "which")]
     pub key: Option<String>,
     /// Their partition.

@@ -46,8 +46,8 @@ pub trait Coordinator {
     /// All records were replayed. Who is in them has a whole session from now on to be heard of.
     fn loaded(&mut self, now: Now, topics: &dyn Topics);
 
-    /// Topics of these names were deleted. What follows is done by the next tick, which is wanted at
-    /// once then.
+    /// Topics of these names were deleted, or others have got more partitions. What follows is done by the next tick,
+    /// which is wanted at once then.
     fn topics_deleted(&mut self, now: Now, names: Vec<String>);
 
     /// Takes one request. Its reply comes with this or a later outcome, once. `out` is empty: its

@@ -95,7 +95,7 @@ impl Place<'_> {
         see: &mut dyn FnMut(&RecordView<'_>, Standing),
     ) -> ClientResult<()> {
         let (spans, began_ms, mut next) = (&standings.spans, now_ms(), Offset::ZERO);
-        let isolation = match standings.is_read_committed {
+        let mut isolation = match standings.is_read_committed {
             true => Isolation::ReadCommitted,
             false => Isolation::ReadUncommitted,
         };
@@ -109,10 +109,14 @@ impl Place<'_> {
             let Some((records, behind)) =
                 read_as(client, (self.topic, self.index), from, isolation)?
             else {
-                // Retention has passed it, or a transaction is open there.
+                // Retention has passed it, or a transaction is open there. Jobs may lie behind that.
                 next = list_offset(client, self.topic, self.index, EARLIEST)?;
-                if next <= from {
-                    break;
+                match (next <= from, isolation) {
+                    (true, Isolation::ReadUncommitted) => break,
+                    (true, Isolation::ReadCommitted) => {
+                        (next, isolation) = (from, Isolation::ReadUncommitted)
+                    }
+                    (false, _) => {}
                 }
                 continue;
             };

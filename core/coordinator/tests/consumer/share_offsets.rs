@@ -37,6 +37,15 @@ fn only_an_empty_group_is_changed() {
 }
 
 #[test]
+fn a_topic_that_no_member_reads_gets_its_first_offsets_beside_them() {
+    let mut shares = Shares::new(&[("a", 1), ("b", 1)]);
+    shares.join("m", &["a"]);
+    assert_eq!(shares.change(&alter("b", &[(0, 4)])), Ok(vec![OK]));
+    let again = shares.change(&alter("b", &[(0, 0)]));
+    assert_eq!(again, Err(ErrorCode::NonEmptyGroup));
+}
+
+#[test]
 fn a_reset_that_times_out_still_happens() {
     let mut shares = Shares::new(&[("a", 1)]);
     let waiter = shares.world.send(alter("a", &[(0, 9)]));

@@ -68,7 +68,9 @@ impl Kind for GroupCoordinator {
             }
         }
         // A snapshot does not say which topics are gone.
-        if delta.topics_deleted.is_empty() && !delta.reset {
+        let mut created = delta.partitions_created.iter();
+        let has_grown = created.any(|it| !delta.topics_created.contains(&it.topic_id));
+        if delta.topics_deleted.is_empty() && !delta.reset && !has_grown {
             return;
         }
         // A name that was deleted and is there again is another topic: its offsets go as well.

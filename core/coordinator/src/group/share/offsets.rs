@@ -192,7 +192,15 @@ impl Groups {
         wishes: Vec<Wish>,
     ) -> Result<(), Refusal> {
         self.change_share_group(step, group_id, |group, step, orders| {
-            if !group.is_empty() {
+            // A topic that nobody reads yet can get its start beside the members.
+            let is_new = |(partition, start): &Wish| {
+                let topic = step.topics.by_id(partition.topic_id);
+                let mut subscribed = group.members.values().map(|it| &it.metadata.topic_names);
+                start.is_some()
+                    && !group.ledger.topics.contains_key(&partition.topic_id)
+                    && topic.is_some_and(|topic| subscribed.all(|it| !it.contains(topic.name)))
+            };
+            if !group.is_empty() && (wishes.is_empty() || !wishes.iter().all(is_new)) {
                 let message = "The group is not empty.";
                 return Err(Refusal::new(ErrorCode::NonEmptyGroup, message));
             }

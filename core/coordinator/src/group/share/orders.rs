@@ -14,9 +14,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use chronik_model::{ErrorCode, Mono, TopicPartition, mutant};
+use chronik_model::{ErrorCode, Mono, Offset, TopicPartition, mutant};
 
 use super::api::{Intention, ShareStart, StateAction, StateOrder};
+use super::ledger::partition_of;
 use super::offsets::Waiting;
 use super::record::encode_state_epoch;
 use super::{Refusal, ShareChange, ShareGroup};
@@ -25,6 +26,7 @@ use crate::group::groups::downcast;
 use crate::group::step::record_bytes;
 use crate::group::timers::TimerKey;
 use crate::group::{Groups, Step, Timers};
+use crate::topics::Topics;
 
 /// Confirmations wait so long for the others of their group, in ms. Each record of a ledger has all partitions.
 const GATHER_MS: i64 = 100;
@@ -98,10 +100,12 @@ impl Groups {
         }
     }
 
-    /// Has a share group forget its deleted topics soon. The state coordinators forget them by themselves.
+    /// Has a share group soon forget its deleted topics, and begin in added partitions. The state coordinators forget
+    /// topics by themselves.
     pub(crate) fn check_share_topics(&self, step: &mut Step<'_>, group_id: &Arc<str>) {
         if let Some(group) = self.of::<ShareGroup>(group_id)
-            && (group.ledger.topics.keys()).any(|id| step.topics.by_id(*id).is_none())
+            && ((group.ledger.topics.keys()).any(|id| step.topics.by_id(*id).is_none())
+                || !group.added(step.topics).is_empty())
         {
             wake(step.timers, group_id, step.now.mono);
         }
@@ -113,6 +117,8 @@ impl Groups {
         let group = self.by_id.get_mut(group_id);
         if let Some(group) = group.and_then(|group| downcast::<ShareGroup>(group.as_mut())) {
             group.write_down(step, &mut self.orders, &ended);
+            // If the ledger has no room for them, members get none of them either.
+            let _refused = group.intend(step, &mut self.orders, group.added(step.topics));
         }
         self.answer_waiting(step, group_id);
     }
@@ -154,6 +160,21 @@ impl ShareGroup {
         self.emit(step, change);
         orders.fresh.extend(fresh);
         Ok(())
+    }
+
+    /// The partitions that were added to its topics. They get a state also without a member, so that retention spares their jobs.
+    fn added(&self, topics: &dyn Topics) -> Vec<Wish> {
+        let known = self.ledger.topics.iter();
+        let added = known.flat_map(|(id, it)| {
+            let width = topics.by_id(*id).map_or(0, |it| it.partitions);
+            (it.first_width..width).map(|at| partition_of(*id, at))
+        });
+        let start = ShareStart {
+            offset: Some(Offset::ZERO),
+            ..ShareStart::default()
+        };
+        let missing = added.filter(|it| !self.ledger.keeps(*it));
+        missing.map(|it| (it, Some(start.clone()))).collect()
     }
 
     /// Takes the changes that have ended and the topics that are gone out of the ledger.
