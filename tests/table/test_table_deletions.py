@@ -8,14 +8,14 @@ import pytest
 from confluent_kafka import OFFSET_END, KafkaError, KafkaException, TopicPartition
 
 from remote.fake_s3 import FakeS3, away, sound
-from security.acls import AUTHORIZER
+from security.acls import AUTHORIZER, Acl
 from support.admin import admin, create_topic, delete_records, set_config
 from support.clusters import Cluster
 from support.commands import said_by
 from support.deadline import PATIENCE_S, watch
-from support.requests import ask
 from support.harness import SMALL, ChronikBroker
 from support.producing import deliver, new_producer, transactional, write_records
+from support.requests import ask
 from support.routes import call
 from table.lakes import ON_S3, TABLE, UPSERT, Lake, Row, consumed, numbered, raw
 from table.test_table_gaps import OFF, ONE_HOUR, values
@@ -132,7 +132,7 @@ def test_a_stopped_table_keeps_its_topic_and_names_the_way_out(lake: Lake) -> No
 def test_a_user_who_may_not_see_the_status_is_not_told_the_cause(new_lake: NewLake) -> None:
     lake = new_lake(AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"})
     stop(lake)
-    lake.run("acl", "create", "--allow=User:admin", "--operation=describe", "--cluster")
+    call(lake.broker, ask("CreateAcls", "", creations=[Acl("admin", "Describe", "Cluster").creation()]))
     said = reason(lake)
     assert "its table is stopped" in said and "mode append" not in said
 
@@ -255,4 +255,4 @@ def test_a_table_of_feature_version_3_goes_on_at_4(new_lake: NewLake) -> None:
 
 def test_a_shorter_hold_needs_a_yes(lake: Lake) -> None:
     fall_behind(lake)
-    assert "--yes" in said_by(lake.bootstrap, "config", "set", "--topic", "t", "chronik.retention.hold.ms=1", status=1)
+    assert "--yes" in said_by(lake.bootstrap, "config", "set", "--topic", "t", "chronik.retention.hold.ms=1", status=3)

@@ -104,7 +104,8 @@ def test_longs_that_look_like_messages_of_the_values_stay_apart(lake: Lake) -> N
     # As messages they have only the field 2, which the schema lacks.
     keys = [(first + 0x1000 + it).to_bytes(8, "big") for it in (1, 2, 3)]
     lake.create("t", UPSERT | {"chronik.schema.decode": "true"})
-    lake.commit("t", [{"key": it, "value": "v"} for it in keys])
+    paid = first.to_bytes(8, "big")[:5] + b"\0\x08\x01"
+    lake.commit("t", [{"key": it, "value": paid} for it in keys])
     assert [it[2] for it in raw(lake.rows("t"))] == keys
 
 

@@ -81,9 +81,8 @@ impl Queue {
         (self.waits).fetched(scene, request.sent, acquired.lent.is_empty());
         let steady_from = self.steady_from(scene);
         let calm_from = scene.calm_from.max(steady_from);
-        // An answer waits for the write of its request's acknowledgements, and with order by key for that of its locks.
-        let only_waits =
-            request.is_sure && request.ask.acks.is_empty() && !scene.group.jobs.is_ordered;
+        // An answer waits for the acknowledgements of its request.
+        let only_waits = request.is_sure && request.ask.acks.is_empty();
         let waited = (request.sent.max(calm_from), scene.now);
         let times = acquired.lent.iter().filter_map(|lent| {
             let since = self.available_since(scene, acquired, lent)?;
@@ -95,7 +94,8 @@ impl Queue {
             }
             let since = since.max(calm_from);
             if only_waits {
-                check(waited, (since, scene.now, offset), SLACK_MS)?;
+                let write_ms = i64::from(scene.group.jobs.is_ordered) * LOCK_WRITE_MS;
+                check(waited, (since, scene.now, offset), SLACK_MS + write_ms)?;
             }
             if lasts((since, request.sent), SLACK_MS) {
                 keep(&mut self.waits.available, (since, request.sent, offset));
@@ -226,12 +226,14 @@ fn keep<T>(last: &mut VecDeque<T>, new: T) {
 const SLACK_MS: i64 = 400;
 /// The same for a series of fetches, right after the faults.
 const STALL_MS: i64 = 2_000;
+/// With order by key, records are sent once their locks are stored. That write may wait for the one before it.
+const LOCK_WRITE_MS: i64 = 2 * SLACK_MS;
 /// A longer time without a fetch ends a series.
 const PAUSE_MS: i64 = 1_500;
 /// A leader has read the times and the keys of its records so long after members have begun to fetch.
 const LOAD_MS: i64 = 2_000;
 /// With a few records in each segment and a slow disk, a long log takes longer.
 const LOAD_MS_PER_RECORD: i64 = 4;
-/// With so many unfinished records a partition takes no more, also if they wait for a back-off or a key.
+/// With so many unfinished records a partition takes no more, or leaves some in the log and has to read them again.
 const MOST_UNFINISHED: i64 = 16_000;
 const KEPT: usize = 8;
