@@ -6,6 +6,9 @@
 use std::path::Path;
 use std::process::Command;
 
+// Only its features are needed: Cargo.toml says why.
+use regex_automata as _;
+
 const ROOT: &str = "..";
 /// What the server is made of, as git's path patterns.
 const SOURCES: [&str; 11] = [

@@ -13,13 +13,16 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     env:
-      RUSTUP_TOOLCHAIN: "1.95"
+      RUSTUP_TOOLCHAIN: "1.100"
       # Ubuntu would take zstd, which Debian cannot unpack before version 12.
       DPKG_DEB_COMPRESSOR_TYPE: xz
     steps:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v7
+        with:
+          python-version-file: .python-version
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - run: deploy/packages/build
       - uses: actions/upload-artifact@v7

@@ -1,6 +1,6 @@
 # From the root of the repository: docker build -f deploy/image/Dockerfile -t chronik .
 # With --build-arg SOURCE_COMMIT=$(git rev-parse --short=12 HEAD), --version names the commit.
-FROM docker.io/library/rust:1.95-bookworm AS build
+FROM docker.io/library/rust:1.100-bookworm AS build
 WORKDIR /source
 COPY . .
 ARG SOURCE_COMMIT

@@ -31,7 +31,7 @@ class Writer:
         self.group = consumer.consumer_group_metadata()
         consumer.close()
 
-    def begin(self, word: str, offset: int | None = None) -> "Writer":
+    def begin(self, word: str, offset: int | None = None) -> Writer:
         self.producer.begin_transaction()
         self.producer.produce("orders", f"{word} order", word)
         assert self.producer.flush(PATIENCE_S) == 0

@@ -26,7 +26,7 @@ class ControlServer:
         self.failures: list[str] = []
         self._server = HTTPServer(("127.0.0.1", 0), self._handler())
 
-    def __enter__(self) -> "ControlServer":
+    def __enter__(self) -> ControlServer:
         return self
 
     def __exit__(self, *_exc) -> None:

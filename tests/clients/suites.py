@@ -189,7 +189,7 @@ class Outcome:
         path.write_text(json.dumps(asdict(self), indent=1) + "\n")
 
     @classmethod
-    def load(cls, path: Path) -> "Outcome":
+    def load(cls, path: Path) -> Outcome:
         found = json.loads(path.read_text())
         return cls(**found | {key: [Check(**one) for one in found.get(key, [])] for key in ("checks", "repeated")})
 

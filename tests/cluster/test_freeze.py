@@ -32,7 +32,7 @@ def threads(server: ChronikBroker, name: str) -> list[Path]:
     for task in Path(f"/proc/{server.pid}/task").iterdir():
         try:
             found += [task] * ((task / "comm").read_text().strip() == name)
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             continue
     return found
 

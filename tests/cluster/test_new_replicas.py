@@ -117,16 +117,20 @@ def test_a_new_replica_of_many_producers_stores_no_retry_again(cluster: Cluster)
     create(cluster, [old], {})
     requests = [raw.produce_request("t", 0, raw.record_batch(b"once", (it, 0, 0))) for it in range(10_100)]
     with wire.Connection(old.port, PATIENCE_S, old.host) as connection:
-        for some in itertools.batched(requests, 100):
+        for some in itertools.batched(requests, 100, strict=True):
             connection.sock.sendall(b"".join(some))
             assert not any(raw.produce_error(connection.receive()[1]) for _ in some)
     delete_records(old.bootstrap, TopicPartition("t", 0, len(requests)))
     move(cluster, [new])
     for _life in range(2):
         with wire.Connection(new.port, PATIENCE_S, new.host) as connection:
-            stored = watch("an offset", lambda: raw.produce_result(connection.exchange(requests[100])), lambda it: it[0] == 0)
+            stored = watch(
+                "an offset", lambda: raw.produce_result(connection.exchange(requests[100])), lambda it: it[0] == 0
+            )
             assert stored == (0, 100)
-            assert [raw.produce_result(connection.exchange(requests[it]))[0] for it in (0, 99)] == [INVALID_TIMESTAMP] * 2
+            assert [raw.produce_result(connection.exchange(requests[it]))[0] for it in (0, 99)] == [
+                INVALID_TIMESTAMP
+            ] * 2
         new.kill9()
         new.start()
     with wire.Connection(new.port, PATIENCE_S, new.host) as connection:

@@ -87,7 +87,7 @@ def test_an_answered_id_is_known_everywhere_at_once_and_for_good(cluster: Cluste
     def attempt(registry: Registry, line: str, body: dict | None = None) -> dict | None:
         try:
             status, answer = registry.ask(line, body)
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             done.wait(0.05)
             return None
         assert status in (200, 503), f"{line}: {answer}"

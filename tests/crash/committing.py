@@ -41,7 +41,7 @@ class Group:
         config = {"bootstrap.servers": bootstrap, "group.id": name, **CLIENT, **PROTOCOLS[protocol]}
         self.members = [Member(self, config, topic) for _ in range(members)]
 
-    def __enter__(self) -> "Group":
+    def __enter__(self) -> Group:
         for member in self.members:
             member.start()
         return self

@@ -127,7 +127,7 @@ class Load:
         """The sender of a kind."""
         return next(sender for sender in self.senders if sender.kind == kind)
 
-    def __enter__(self) -> "Load":
+    def __enter__(self) -> Load:
         self.observer.__enter__()
         self.group.__enter__()
         self.reader.start()

@@ -63,7 +63,7 @@ def test_a_server_that_was_stopped_loses_and_doubles_nothing(start_broker, topic
     )
 
 
-def pause(broker: Broker, load: Load, patient: "Patient", seconds: float, chance: random.Random) -> None:
+def pause(broker: Broker, load: Load, patient: Patient, seconds: float, chance: random.Random) -> None:
     """Stops the server at a random moment, with questions asked just before, and lets it go on later."""
     over = Deadline(chance.uniform(0, UNDER_LOAD_S))
     load.wait_for("a random moment", over.expired)

@@ -25,7 +25,7 @@ class Record:
     answers: Answers
 
     @classmethod
-    def load(cls) -> "Record":
+    def load(cls) -> Record:
         served, *lines = map(json.loads, lzma.decompress(PATH.read_bytes()).splitlines())
         answers = {Question(*question): answer for question, answer in lines}
         return cls({api: range(*ends) for api, ends in served.items()}, answers)

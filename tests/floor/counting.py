@@ -24,7 +24,7 @@ class Counts:
     instructions: float
     allocations: float
 
-    def between(self, fewer: "Counts", records: int) -> "Counts":
+    def between(self, fewer: Counts, records: int) -> Counts:
         """Of each record by which two runs differ."""
         return Counts(
             (self.instructions - fewer.instructions) / records, (self.allocations - fewer.allocations) / records

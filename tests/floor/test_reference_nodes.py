@@ -31,7 +31,7 @@ def test_acks_all_waits_for_every_follower_and_acks_1_for_none(tmp_path: Path):
             processes.callback(processes.enter_context(process).kill)
             return process
 
-        nodes = list(map(start, "123", ports))
+        nodes = list(map(start, "123", ports, strict=True))
         assert [node.stdout.readline().split()[-1] for node in nodes] == addresses
         leader, paused = addresses[0], nodes[2]
         load = ["-b", leader, "--driver", "native", "--partitions", 1, "-s", RECORD_BYTES, "-c", 1]

@@ -25,7 +25,7 @@ OTHER_FILES = 200
 class Member(asyncio.Protocol):
     """One member; `synced` is its generation once it has its assignment, and None while it has none."""
 
-    def __init__(self, fleet: "Fleet", group: str, metadata: bytes):
+    def __init__(self, fleet: Fleet, group: str, metadata: bytes):
         self.group = group
         self.synced: int | None = None
         self.size = 0
@@ -119,7 +119,7 @@ class Fleet:
         self._failure: str | None = None
         self._heartbeats: asyncio.Task | None = None
 
-    async def __aenter__(self) -> "Fleet":
+    async def __aenter__(self) -> Fleet:
         """Connects everybody; nobody has joined yet."""
         allow_files(len(self.members) + OTHER_FILES)
         loop = asyncio.get_running_loop()

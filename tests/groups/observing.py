@@ -28,7 +28,7 @@ class Observer:
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
-    def __enter__(self) -> "Observer":
+    def __enter__(self) -> Observer:
         self._thread.start()
         return self
 

@@ -13,7 +13,7 @@
 
   <properties>
     <kafka.version>4.4.0</kafka.version>
-    <log4j.version>2.24.3</log4j.version>
+    <log4j.version>2.26.1</log4j.version>
     <lib>${project.basedir}/../../target/kafka-tools/lib</lib>
   </properties>
 
@@ -45,7 +45,7 @@
       <plugin>
         <groupId>org.apache.maven.plugins</groupId>
         <artifactId>maven-dependency-plugin</artifactId>
-        <version>3.8.1</version>
+        <version>3.11.0</version>
         <executions>
           <execution>
             <phase>package</phase>

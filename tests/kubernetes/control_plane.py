@@ -53,7 +53,7 @@ class Refused(Exception):
 class Api:
     """The API of one namespace, or of none. Reads come from copies that watches keep current."""
 
-    def __init__(self, plane: "ControlPlane", namespace: str = ""):
+    def __init__(self, plane: ControlPlane, namespace: str = ""):
         self._plane, self.namespace = plane, namespace
 
     def all(self, kind: str) -> list[Object]:

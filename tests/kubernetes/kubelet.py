@@ -47,7 +47,7 @@ class Kubelet:
         self._thread = threading.Thread(target=self._run)
         self._thread.start()
 
-    def pod(self, name: str) -> "Pod":
+    def pod(self, name: str) -> Pod:
         """The newest one of this name."""
         return [pod for pod in self.pods if pod.name == name][-1]
 

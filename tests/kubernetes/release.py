@@ -6,7 +6,6 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from chaos.client import Client
 from chaos.load import PARTITIONS, TOPIC, Load
@@ -14,8 +13,6 @@ from kubernetes.control_plane import Api
 from kubernetes.helm import CHART, IMAGE, PATIENCE_S, Helm, Object
 from kubernetes.kubelet import TICK_S, Kubelet
 from support.deadline import wait_until
-
-T = TypeVar("T")
 
 NAME = "chronik"
 RATE = 100
@@ -58,7 +55,7 @@ class Release:
     def status(self) -> Object:
         return json.loads(self.chronik("cluster status --output json"))
 
-    def wait(self, what: str, condition: Callable[[], T | None]) -> T:
+    def wait[T](self, what: str, condition: Callable[[], T | None]) -> T:
         found = wait_until(what, PATIENCE_S, lambda: self.kubelet.failures or condition() or time.sleep(TICK_S))
         assert not self.kubelet.failures, self.kubelet.failures[0]
         return found

@@ -7,7 +7,6 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from functools import cached_property, partial
-from typing import TypeVar
 
 from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
@@ -19,8 +18,6 @@ from support.clusters import Cluster
 from support.codes import HTTP_UNAVAILABLE, UNDECIDED, final_code
 from support.deadline import PATIENCE_S, wait_until
 from support.flink_ids import AT_ONCE, Pipeline
-
-T = TypeVar("T")
 
 # Multiplies all counts but that of the nodes.
 SCALE = float(os.environ.get("CHRONIK_LARGE", "1"))
@@ -123,5 +120,5 @@ def _commit(content: Content, group: str) -> bytes:
     )
 
 
-def _pieces(items: Sequence[T], size: int = AT_ONCE) -> Iterator[Sequence[T]]:
+def _pieces[T](items: Sequence[T], size: int = AT_ONCE) -> Iterator[Sequence[T]]:
     return (items[at : at + size] for at in range(0, len(items), size))

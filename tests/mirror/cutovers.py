@@ -135,7 +135,7 @@ class Side:
         with closing(consumer(self.bootstrap, group_id=group)) as reader:
             return offsets_call(lambda: reader.committed([TopicPartition(topic, 0)], PATIENCE_S))[0].offset
 
-    def mirror(self, name: str, source: "Side", *options: object) -> None:
+    def mirror(self, name: str, source: Side, *options: object) -> None:
         """Mirrors the topics whose names begin as that of the mirror."""
         self.run("mirror", "create", name, "--from", source.bootstrap, "--topic", f"{name}*", *options)
 
@@ -145,7 +145,7 @@ class Side:
     def status(self, name: str) -> str:
         return self.run("mirror", "status", name)
 
-    def wait_for_copy(self, topic: str, source: "Side") -> None:
+    def wait_for_copy(self, topic: str, source: Side) -> None:
         becomes(f"the copy of {topic}", lambda: self.read(topic), source.read(topic))
 
 

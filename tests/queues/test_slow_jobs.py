@@ -25,7 +25,7 @@ def test_a_poll_of_librdkafka_gets_no_more_than_it_asks_for(one_node: Cluster, t
         for _ in range(10):
             polls = [take(worker) for worker in workers]
             assert [len(it) for it in polls] == [1, 1, 1]
-            assert all(map(commit, workers, polls))
+            assert all(map(commit, workers, polls, strict=True))
             done += [(job.offset(), job.delivery_count()) for (job,) in polls]
     assert sorted(done) == [(offset, 1) for offset in range(30)]
 

@@ -20,7 +20,6 @@ from support.harness import HOST, REPOSITORY, die_with_parent, free_port
 from support.web import QuietHandler
 
 BUCKET = "the-bucket"
-NODE = REPOSITORY / "target/node/bin/node"
 AZURITE = REPOSITORY / "target/azurite/node_modules/.bin/azurite-blob"
 AIVEN = "io.aiven.kafka.tieredstorage"
 DATE = "Thu, 01 Jan 2026 00:00:00 GMT"
@@ -40,7 +39,7 @@ class Azure:
         self.process: subprocess.Popen | None = None
 
     def start(self) -> None:
-        command = [NODE, AZURITE, "--blobHost", HOST, "--blobPort", str(self.port)]
+        command = ["node", AZURITE, "--blobHost", HOST, "--blobPort", str(self.port)]
         command += ["--inMemoryPersistence", "--disableTelemetry"]
         accounts = {"AZURITE_ACCOUNTS": f"{self.account}:{self.key}"}
         with self.log.open("wb") as log:

@@ -63,7 +63,7 @@ class Proxy(Endpoint):
     def read(self, topic: str, kind: str = "json", query: str = "offset=0") -> list[dict]:
         return self.get(f"GET /topics/{topic}/partitions/0/records?{query}", None, {"Accept": media(kind)})
 
-    def consumer(self, group: str, *topics: str, **settings: Any) -> "Instance":
+    def consumer(self, group: str, *topics: str, **settings: Any) -> Instance:
         """Underscores in the names of settings stand for dots."""
         body = {"format": "json", "auto.offset.reset": "earliest"}
         made = self.get(f"POST /consumers/{group}", body | {key.replace("_", "."): it for key, it in settings.items()})

@@ -61,7 +61,7 @@ class Acl:
     permission: int = ALLOW
     host: str = "*"
 
-    def denied(self) -> "Acl":
+    def denied(self) -> Acl:
         return replace(self, permission=DENY)
 
     def creation(self) -> dict[str, Any]:

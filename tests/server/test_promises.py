@@ -134,7 +134,7 @@ def test_a_cluster_says_what_its_replicas_no_longer_promise(cluster: Cluster):
     def has_findings(*beginnings: str) -> None:
         def is_so() -> bool:
             found = sorted(findings(at))
-            return len(found) == len(beginnings) and all(map(str.startswith, found, sorted(beginnings)))
+            return len(found) == len(beginnings) and all(map(str.startswith, found, sorted(beginnings), strict=True))
 
         wait_until(f"the findings {beginnings}", PATIENCE_S, is_so)
 

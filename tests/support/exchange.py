@@ -266,6 +266,6 @@ def _follow(answer: Any, way: tuple[str | int, ...]) -> Any:
     for step in way:
         try:
             answer = answer[step]
-        except (KeyError, IndexError, TypeError):
+        except KeyError, IndexError, TypeError:
             return None
     return answer

@@ -28,7 +28,7 @@ class Strace:
         self.log_path = broker.root / "strace.log"
         self._command = [strace, "-f", "-y", "-ttt", "-o", str(self.log_path), *options, "-p", str(broker.pid)]
 
-    def __enter__(self) -> "Strace":
+    def __enter__(self) -> Strace:
         with self._said.open("w") as errors:
             self._process = subprocess.Popen(self._command, stderr=errors)
         wait_until("strace to attach", ATTACH_DEADLINE_S, self._attached)

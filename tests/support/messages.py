@@ -53,12 +53,12 @@ class Field:
     nullable: range
     tag: int
     default: Any
-    fields: tuple["Field", ...]
+    fields: tuple[Field, ...]
 
     def is_array(self) -> bool:
         return self.kind.startswith("[]")
 
-    def element(self) -> "Field":
+    def element(self) -> Field:
         """An array's element as a field of its own."""
         return Field(self.name, self.kind[2:], self.versions, range(0), range(0), -1, None, self.fields)
 

@@ -5,7 +5,6 @@ import tempfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from pathlib import Path
-from typing import TypeVar
 from weakref import WeakKeyDictionary
 
 import pytest
@@ -14,16 +13,13 @@ from support.clusters import Cluster
 from support.harness import Broker
 from support.nodes import make_nodes
 
-T = TypeVar("T")
-B = TypeVar("B", bound=Broker)
-
 BrokerFactory = Callable[..., Broker]
 # The brokers whose logs a failure shows.
 ADOPTED: dict[int, Sequence[Broker]] = {}
 _stacks: WeakKeyDictionary[pytest.FixtureRequest, ExitStack] = WeakKeyDictionary()
 
 
-def enter(request: pytest.FixtureRequest, context: AbstractContextManager[T]) -> T:
+def enter[T](request: pytest.FixtureRequest, context: AbstractContextManager[T]) -> T:
     """Like a `with` that lasts until the fixture or the test ends."""
     if request not in _stacks:
         _stacks[request] = ExitStack()
@@ -46,19 +42,19 @@ def in_memory(request: pytest.FixtureRequest) -> Path:
     return Path(enter(request, tempfile.TemporaryDirectory(dir="/dev/shm")))
 
 
-def adopt(request: pytest.FixtureRequest, broker: B) -> B:
+def adopt[B: Broker](request: pytest.FixtureRequest, broker: B) -> B:
     """A failure shows the broker's log. If it still runs at the end, it is killed."""
     adopt_all(request, [broker])
     return broker
 
 
-def adopt_all(request: pytest.FixtureRequest, brokers: list[B]) -> list[B]:
+def adopt_all[B: Broker](request: pytest.FixtureRequest, brokers: list[B]) -> list[B]:
     """Also adopts those that are added to the list later."""
     enter(request, _adopted(brokers))
     return brokers
 
 
-def serve(request: pytest.FixtureRequest, broker: B) -> B:
+def serve[B: Broker](request: pytest.FixtureRequest, broker: B) -> B:
     """Adopts and starts the broker. At the end it must stop gracefully."""
     adopt(request, broker).start()
     return enter(request, closing(broker))

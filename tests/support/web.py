@@ -7,14 +7,12 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection, HTTPMessage, HTTPSConnection
 from http.server import BaseHTTPRequestHandler, HTTPServer
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from support.deadline import PATIENCE_S
 from support.harness import ChronikBroker, free_port
 from support.nodes import Node
-
-S = TypeVar("S", bound=HTTPServer)
 
 
 class Response(NamedTuple):
@@ -74,7 +72,7 @@ def get_page(broker: ChronikBroker, path: str, timeout_s: float = PATIENCE_S) ->
 
 
 @contextmanager
-def serving_http(server: S) -> Iterator[S]:
+def serving_http[S: HTTPServer](server: S) -> Iterator[S]:
     """The server answers in a thread, and is closed after the block."""
     with server:
         threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()

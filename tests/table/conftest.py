@@ -40,7 +40,7 @@ def store(_own_environment: None, monkeypatch: pytest.MonkeyPatch) -> Iterator[F
 
 
 @pytest.fixture
-def outside() -> Iterator["OutsideCatalog"]:
+def outside() -> Iterator[OutsideCatalog]:
     # The import takes a second, which every run of pytest would pay.
     from table.outside import OutsideCatalog
 

@@ -44,7 +44,7 @@ class Lake:
         self.url = f"http://{HOST}:{add_port(broker, '--catalog-port')}"
 
     @cached_property
-    def catalog(self) -> "Catalog":
+    def catalog(self) -> Catalog:
         # The import takes a second, which every run of pytest would pay.
         from pyiceberg.catalog.rest import RestCatalog
 
@@ -137,7 +137,7 @@ class Lake:
             it for it in json.loads(command(self.bootstrap, "doctor", "-o", "json").stdout) if it["check"] == "tables"
         ]
 
-    def table(self, topic: str) -> "Table":
+    def table(self, topic: str) -> Table:
         return self.catalog.load_table(("kafka", topic.replace(".", "_")))
 
     def rows(self, topic: str) -> list[Row]:

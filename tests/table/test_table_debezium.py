@@ -169,7 +169,10 @@ def test_the_table_follows_each_type_and_change_of_its_source(
         query = f"SELECT json_agg(json_build_array(id, {texts}) ORDER BY id) FROM items"
         rows = json.loads(run(f"SET timezone = 'UTC'; {query}").removeprefix("SET"))
         cell = lambda kind, text: None if text is None else TYPES[kind][1](text)
-        return [{"id": id} | dict(zip(columns, map(cell, columns.values(), it), strict=True)) for id, *it in rows]
+        return [
+            {"id": id} | dict(zip(columns, map(cell, columns.values(), it, strict=True), strict=True))
+            for id, *it in rows
+        ]
 
     def assert_follows(what: str) -> None:
         """A last row shows when Debezium has sent all."""

@@ -101,7 +101,7 @@ def test_no_acknowledged_record_slips_past_a_deletion(cluster: Cluster, tmp_path
             try:
                 for partition in range(3):
                     producer.produce("t", "v", partition=partition, on_delivery=note)
-            except (KafkaException, BufferError):
+            except KafkaException, BufferError:
                 return
             producer.flush(0.01)
 

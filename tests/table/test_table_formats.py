@@ -58,7 +58,9 @@ def equals(cell: Any, value: Any, is_json: bool = False) -> bool:
         return cell == str(value) if isinstance(value, uuid.UUID) else cell == value or is_json_of(cell, value)
     if isinstance(value, list):
         return (
-            isinstance(cell, list) and len(cell) == len(value) and all(map(equals, cell, value, [is_json] * len(cell)))
+            isinstance(cell, list)
+            and len(cell) == len(value)
+            and all(map(equals, cell, value, [is_json] * len(cell), strict=True))
         )
     if not isinstance(value, dict):
         return is_scalar(cell, value)

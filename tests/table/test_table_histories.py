@@ -38,7 +38,7 @@ class Field:
     names: list[str]
     number: int
     kind: str
-    fields: list["Field"] = field(default_factory=list)
+    fields: list[Field] = field(default_factory=list)
 
     @property
     def name(self) -> str:

@@ -31,7 +31,7 @@ def drop(lake: Lake) -> None:
 
 
 def test_old_files_are_cleaned_up_and_new_ones_have_the_usual_names(
-    store: FakeS3, outside: "OutsideCatalog", new_lake: NewLake, monkeypatch: pytest.MonkeyPatch
+    store: FakeS3, outside: OutsideCatalog, new_lake: NewLake, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Version 0.3.0 begins the table."""
     if not (old_server := released_server_path(2)).is_file():
@@ -61,7 +61,7 @@ def test_old_files_are_cleaned_up_and_new_ones_have_the_usual_names(
 @pytest.mark.parametrize("mode", [{}, UPSERT], ids=["append", "upsert"])
 @pytest.mark.parametrize("refuser", ["bucket", "catalog"])
 def test_a_refused_commit_keeps_its_files(
-    store: FakeS3, outside: "OutsideCatalog", new_lake: NewLake, refuser: str, mode: dict[str, str]
+    store: FakeS3, outside: OutsideCatalog, new_lake: NewLake, refuser: str, mode: dict[str, str]
 ) -> None:
     def refusing(request: Request, serve: Serve) -> Answer:
         is_refused = request.operation == "PUT" and request.name.endswith(".avro")
@@ -83,7 +83,7 @@ def test_a_refused_commit_keeps_its_files(
 
 
 def test_the_catalog_chooses_the_location_and_renews_its_credentials(
-    store: FakeS3, outside: "OutsideCatalog", new_lake: NewLake
+    store: FakeS3, outside: OutsideCatalog, new_lake: NewLake
 ) -> None:
     from pyiceberg.catalog.rest import RestCatalog
 
@@ -120,7 +120,7 @@ def test_the_catalog_chooses_the_location_and_renews_its_credentials(
 
 
 def test_a_catalog_can_not_choose_a_directory(
-    store: FakeS3, outside: "OutsideCatalog", new_lake: NewLake, tmp_path: Path
+    store: FakeS3, outside: OutsideCatalog, new_lake: NewLake, tmp_path: Path
 ) -> None:
     outside.location = (tmp_path / "chosen").as_uri()
     lake = new_lake(CHOSEN | outside.settings())
@@ -131,7 +131,7 @@ def test_a_catalog_can_not_choose_a_directory(
 
 
 def test_a_bucket_like_those_of_s3_tables_is_only_read_and_written(
-    store: FakeS3, outside: "OutsideCatalog", new_lake: NewLake
+    store: FakeS3, outside: OutsideCatalog, new_lake: NewLake
 ) -> None:
     outside.location, outside.service = "s3://8f2a--table-s3", "s3tables"
     lake = new_lake(CHOSEN | SHORT_DAY | outside.settings({"signing.name": "s3tables"}))
@@ -154,7 +154,7 @@ def google(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Google]:
 
 
 def test_a_catalog_like_googles_gets_a_login_and_headers(
-    google: Google, outside: "OutsideCatalog", new_lake: NewLake
+    google: Google, outside: OutsideCatalog, new_lake: NewLake
 ) -> None:
     outside.location, outside.takes = f"gs://{BUCKET}/8f2a", google.takes
     outside.access, google.tokens["handed-out"] = {"config": {"gcs.oauth2.token": "handed-out"}}, True

@@ -53,11 +53,11 @@ def orders(rng: random.Random, count: int) -> list[Row]:
     ]
 
 
-def transforms(table: "Table") -> list[tuple[str, str]]:
+def transforms(table: Table) -> list[tuple[str, str]]:
     return [(table.schema().find_column_name(it.source_id), str(it.transform)) for it in table.spec().fields]
 
 
-def assert_partitions_fit(table: "Table") -> None:
+def assert_partitions_fit(table: Table) -> None:
     """Each file's partition is what pyiceberg computes of each of its rows."""
     import pyarrow.parquet
     from pyiceberg.partitioning import _to_partition_representation
@@ -150,7 +150,7 @@ def test_a_spec_that_does_not_fit_is_refused_or_named_and_costs_no_row(lake: Lak
 )
 def test_a_catalog_that_refuses_nested_partition_fields_gets_none(
     store: FakeS3,
-    outside: "OutsideCatalog",
+    outside: OutsideCatalog,
     new_lake: NewLake,
     login: dict[str, str],
     spec: dict[str, str],
@@ -166,7 +166,7 @@ def test_a_catalog_that_refuses_nested_partition_fields_gets_none(
 
 
 def test_another_engine_chooses_partitions_and_metrics(
-    store: FakeS3, outside: "OutsideCatalog", new_lake: NewLake
+    store: FakeS3, outside: OutsideCatalog, new_lake: NewLake
 ) -> None:
     from pyiceberg.catalog.rest import RestCatalog
     from pyiceberg.transforms import BucketTransform

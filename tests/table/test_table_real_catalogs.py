@@ -43,7 +43,7 @@ def iceberg_url() -> Iterator[str]:
             process.kill()
 
 
-def write_and_check(lake: Lake, catalog: "Catalog", topic: str, mode: dict[str, str]) -> None:
+def write_and_check(lake: Lake, catalog: Catalog, topic: str, mode: dict[str, str]) -> None:
     """New columns, a new spec, merges, expired snapshots, a cleanup and a drop. `catalog` is pyiceberg's."""
     lake.create(topic, mode)
     lake.commit(topic, numbered(0, 10))
@@ -98,7 +98,7 @@ def test_a_table_bucket_of_seaweedfs_takes_commits(
     write_and_check(lake, catalog, "upserted", UPSERT)
 
 
-def signing_catalog(url: str) -> "Catalog":
+def signing_catalog(url: str) -> Catalog:
     """pyiceberg with the keys of SeaweedFS. Its own SigV4 would need boto3."""
     from pyiceberg.catalog.rest import RestCatalog
     from requests import PreparedRequest, Session

@@ -6,7 +6,7 @@ import tempfile
 from pathlib import Path
 
 from tiers import tools
-from tiers.commands import REPOSITORY, TARGET, Failed, Shell
+from tiers.commands import TARGET, Failed, Shell
 
 VM = TARGET / "vm"
 # A server with systemd and SSH, and what a kubelet needs.
@@ -23,8 +23,6 @@ VM_FILES = {
     "etc/systemd/network/10-test.network": f"[Match]\nName=eth0\n[Network]\nAddress={VM_ADDRESS}/16\n",
 }
 ARM64 = "aarch64-unknown-linux-gnu"
-# The newest compiler for which conda-forge has the standard library of arm64.
-ARM64_RUST = "1.94.0"
 ARM64_BUILD = TARGET / "arm64"
 ARM64_SERVER = ARM64_BUILD / ARM64 / "debug/chronik-server"
 # Debian's cross compiler has the C library there.
@@ -54,15 +52,12 @@ def kubernetes_node(shell: Shell) -> None:
 
 def for_arm64(shell: Shell, *arguments: str) -> None:
     """Runs a command of cargo for arm64, with its tests under emulation."""
-    packages = f"rust={ARM64_RUST} rust-std-{ARM64}={ARM64_RUST}"
-    cargo = tools.from_conda_forge(shell, "rust-arm64", packages, "cargo")
+    shell.run("rustup", "target", "add", ARM64)
     of_target = f"CARGO_TARGET_{ARM64.upper().replace('-', '_')}"
-    settings = [f"RUSTC={cargo.with_name('rustc')}", f"RUSTDOC={cargo.with_name('rustdoc')}"]
-    settings += [f"RUSTC_WORKSPACE_WRAPPER={REPOSITORY}/tests/platforms/rustc"]
-    settings += [f"{of_target}_LINKER=aarch64-linux-gnu-gcc", f"{of_target}_RUNNER={' '.join(QEMU_ARM64)}"]
+    settings = [f"{of_target}_LINKER=aarch64-linux-gnu-gcc", f"{of_target}_RUNNER={' '.join(QEMU_ARM64)}"]
     command, *rest = arguments
-    options = ("--locked", "--ignore-rust-version", f"--target={ARM64}", f"--target-dir={ARM64_BUILD}")
-    shell.run("env", *settings, cargo, command, *options, *rest)
+    options = ("--locked", f"--target={ARM64}", f"--target-dir={ARM64_BUILD}")
+    shell.run("env", *settings, "cargo", command, *options, *rest)
 
 
 def _make_disk(shell: Shell, root: Path, made: Path) -> None:

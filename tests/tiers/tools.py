@@ -105,11 +105,10 @@ def s3_server(shell: Shell) -> None:
 
 
 def stores(shell: Shell) -> None:
-    """SeaweedFS, and Microsoft's emulator of Azure with the Node that it needs."""
+    """SeaweedFS, and Microsoft's emulator of Azure."""
     s3_server(shell)
-    from_conda_forge(shell, "node", "nodejs=22", "node")
     if not (TARGET / "azurite/node_modules/.bin/azurite-blob").exists():
-        shell.run("npm", "--prefix", TARGET / "azurite", "install", "--ignore-scripts", "--silent", "azurite@3.37.0")
+        shell.run("npm", "--prefix", TARGET / "azurite", "install", "--ignore-scripts", "--silent", "azurite@3.38.0")
 
 
 def kubernetes(shell: Shell) -> None:

@@ -17,7 +17,6 @@ use args::TableCommand;
 pub use args::TablesCommand;
 
 /// Runs a command, and returns the status with which the process ends.
-#[must_use]
 pub fn run(command: &TablesCommand, globals: &GlobalArgs) -> ExitCode {
     chronik_cli::run_with(&mut io::stdout(), &mut io::stderr(), &|out| {
         execute(command, globals, out)

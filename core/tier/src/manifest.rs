@@ -168,7 +168,7 @@ impl Span {
     }
 
     fn of_batch(header: &BatchHeader, now_ms: i64) -> Self {
-        let stated = Some(header.max_timestamp()).filter(|_| header.record_count() > 0);
+        let stated = (header.record_count() > 0).then_some(header.max_timestamp());
         let time_ms = stated.filter(|ms| *ms >= 0).unwrap_or(now_ms);
         Self {
             first: header.base_offset(),

@@ -136,7 +136,7 @@ impl<C: Copy + Ord> MemoryBucket<C> {
             self.plan(later, sender, Event::Effect(op, None));
             ObjectError::Failed("the connection broke".to_owned())
         } else {
-            let token = Some(token).filter(|_| !self.happens(faults.lost));
+            let token = (!self.happens(faults.lost)).then_some(token);
             return self.plan(at, sender, Event::Effect(op, token));
         };
         let result = Err(error);
@@ -153,7 +153,7 @@ impl<C: Copy + Ord> MemoryBucket<C> {
     #[must_use]
     pub fn next_effect(&self, now: Mono) -> Option<&ObjectOp> {
         match self.events.first_key_value()? {
-            ((at, _), (_, Event::Effect(op, _))) => Some(op).filter(|_| *at <= now),
+            ((at, _), (_, Event::Effect(op, _))) => (*at <= now).then_some(op),
             (_, (_, Event::Answer(_))) => None,
         }
     }

@@ -138,7 +138,7 @@ impl Eviction {
         heads: &Heads,
         log: &Log<impl Fn(Offset) -> Option<LeaderEpoch>>,
     ) -> Offset {
-        let newest = Some(heads.committed).filter(|_| mutant!(EvictsUnpublished));
+        let newest = mutant!(EvictsUnpublished).then_some(heads.committed);
         let agrees = |head: &Head| {
             let end = head.all.end;
             log.end >= end && (log.epoch_of)(end - 1) == Some(head.last_epoch)

@@ -116,7 +116,7 @@ class Cluster:
         for file in filter(None, (self._process.stdin, self._process.stdout, self._log)):
             file.close()
 
-    def __enter__(self) -> "Cluster":
+    def __enter__(self) -> Cluster:
         return self
 
     def __exit__(self, *exception: object) -> None:

@@ -6,7 +6,7 @@ use super::*;
 /// `variables` are `NAME=value` with ` | ` between them; an empty `file` stands for none.
 fn load(file: &str, variables: &str) -> Result<ServerConfig, ConfigFailure> {
     let variables = variables.split(" | ").filter_map(|it| it.split_once('='));
-    let file = Some(("f", file)).filter(|_| !file.is_empty());
+    let file = (!file.is_empty()).then_some(("f", file));
     loaded(file, &variables.collect::<Vec<_>>(), ServerFlags::default())
 }
 

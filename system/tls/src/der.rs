@@ -118,7 +118,7 @@ pub(super) fn is_der(bytes: &[u8]) -> bool {
         if let [_, 0x80, ..] | [_, 0x81, 0..0x80, ..] | [_, 0x82..=0xff, 0, ..] = value.whole {
             return false;
         }
-        let inner = Some(Reader(value.content)).filter(|_| value.tag & CONSTRUCTED != 0);
+        let inner = (value.tag & CONSTRUCTED != 0).then_some(Reader(value.content));
         left.extend(
             inner
                 .into_iter()

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU32;
 
-use aes::cipher::{Block, BlockDecrypt, KeyInit};
+use aes::cipher::{Block, BlockCipherDecrypt, KeyInit};
 use ring::{digest, pbkdf2};
 
 use super::TlsError;
@@ -197,7 +197,11 @@ impl Cipher {
 }
 
 /// Cipher block chaining.
-fn chained<C: BlockDecrypt + KeyInit>(key: &[u8], vector: &[u8], data: &mut [u8]) -> Option<()> {
+fn chained<C: BlockCipherDecrypt + KeyInit>(
+    key: &[u8],
+    vector: &[u8],
+    data: &mut [u8],
+) -> Option<()> {
     let (cipher, size) = (C::new_from_slice(key).ok()?, C::block_size());
     if vector.len() != size || !data.len().is_multiple_of(size) {
         return None;
@@ -205,7 +209,7 @@ fn chained<C: BlockDecrypt + KeyInit>(key: &[u8], vector: &[u8], data: &mut [u8]
     let mut before = vector.to_vec();
     for block in data.chunks_exact_mut(size) {
         let mask = std::mem::replace(&mut before, block.to_vec());
-        cipher.decrypt_block(Block::<C>::from_mut_slice(block));
+        cipher.decrypt_block(<&mut Block<C>>::try_from(&mut *block).ok()?);
         block
             .iter_mut()
             .zip(mask)

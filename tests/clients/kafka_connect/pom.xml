@@ -13,7 +13,7 @@
   <artifactId>kafka-connect</artifactId>
 
   <properties>
-    <kafka.version>4.3.1</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
     <harness>${project.basedir}/../java/harness</harness>
   </properties>
 

@@ -1,6 +1,6 @@
 module chronik/kafka_go
 
-go 1.26.0
+go 1.27.0
 
 require (
 	chronik/go_suite v0.0.0

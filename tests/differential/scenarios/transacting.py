@@ -52,10 +52,10 @@ class Writer:
     producer: Kept | int = PRODUCER
     epoch: Kept | int = EPOCH
 
-    def later(self, epochs: int) -> "Writer":
+    def later(self, epochs: int) -> Writer:
         return replace(self, epoch=replace(self.epoch, later=self.epoch.later + epochs))
 
-    def next(self) -> "Writer":
+    def next(self) -> Writer:
         """The producer after the end of a transaction."""
         return self.later(self.dialect.protocol - 1)
 

@@ -332,13 +332,13 @@ impl Body<'_> {
             self.out.extend(&bytes[bytes.len() - width..]);
         } else if let Some(texts) = texts(name) {
             let text = self.text(name, texts);
-            self.string(Some(text.as_str()).filter(|_| !null));
+            self.string((!null).then_some(text.as_str()));
         } else if let "topicid" | "strangeid" = name {
             let id = self.topic_id(name == "topicid");
             self.out.extend(id.0);
         } else {
             let bytes = self.bytes(name);
-            self.long_length(Some(bytes.len()).filter(|_| !null));
+            self.long_length((!null).then_some(bytes.len()));
             self.out.extend(bytes.iter().filter(|_| !null));
         }
     }

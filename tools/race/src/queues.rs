@@ -98,7 +98,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let dir = options.dir.clone().unwrap_or_else(target_folder);
     let folder = DataFolder::new(dir.join(FOLDER))?;
     let mut products = vec![Product::Chronik];
-    products.extend(Some(Product::Kafka).filter(|_| !options.without_kafka));
+    products.extend((!options.without_kafka).then_some(Product::Kafka));
     let mut problems = jobs::run(options, &programs, &folder.0)?;
     for (_, nodes) in SIZES.into_iter().filter(|it| options.wants(it.0)) {
         let mut figures = Vec::new();

@@ -38,7 +38,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     let dir = options.dir.clone().unwrap_or_else(target_folder);
     let folder = DataFolder::new(dir.join(FOLDER))?;
     let mut products = vec![Product::Chronik];
-    products.extend(Some(Product::Kafka).filter(|_| !options.without_kafka));
+    products.extend((!options.without_kafka).then_some(Product::Kafka));
     let (mut figures, mut problems) = (Vec::new(), Vec::new());
     for round in 1..=options.rounds() {
         let chosen = LIVES

@@ -72,11 +72,10 @@ impl PartitionTerm {
         };
         let name = name.trim().to_ascii_lowercase();
         let is_of_name = |it: char| it.is_alphanumeric() || matches!(it, '_' | '.');
-        Some(Self {
+        (!column.is_empty() && column.chars().all(is_of_name)).then_some(Self {
             transform: Transform::named(name.strip_suffix('s').unwrap_or(&name), number)?,
             column: column.to_owned(),
         })
-        .filter(|_| !column.is_empty() && column.chars().all(is_of_name))
     }
 
     /// Iceberg takes only one unit of time for a column.

@@ -212,7 +212,7 @@ impl Shares {
                 .saturating_sub(if is_last_attempt { u32::MAX } else { count });
         round.bytes = round.bytes.saturating_sub(part.bytes);
         round.at_least_one = false;
-        let lent = Some(&part.acquired).filter(|_| view.has_share_extensions());
+        let lent = view.has_share_extensions().then_some(&part.acquired);
         let Some(change) = lent.and_then(|it| loaded.machine.store_locks(it)) else {
             round.parts.push(part);
             return Ok(());

@@ -44,7 +44,7 @@ impl Tiering {
         {
             return;
         }
-        let newest = Some(heads.committed).filter(|_| mutant!(BaseOfUnpublishedHead));
+        let newest = mutant!(BaseOfUnpublishedHead).then_some(heads.committed);
         let published = newest.or(heads.published).map(|it| it.all.end);
         let end = published.map_or(log.log_start, |end| end.max(log.log_start));
         let is_empty = part.last_fetched_epoch == LeaderEpoch::NONE && part.offset < end;

@@ -36,7 +36,7 @@ impl Order {
     pub(super) fn begin(ranges: &mut Ranges) -> Self {
         ranges.moved = Some(Vec::new());
         Self {
-            unread: Some(ranges.start()).filter(|_| !mutant!(KeysNotReadAtLoad)),
+            unread: (!mutant!(KeysNotReadAtLoad)).then_some(ranges.start()),
             ..Self::default()
         }
     }

@@ -158,7 +158,7 @@ impl StoredState {
         Some(ShareSummary {
             first_unfinished: self.first_unfinished()?,
             waiting: self.supplement.waiting - self.supplement.due(),
-            earliest_ms: Some(self.supplement.earliest_ms).filter(|_| self.supplement.waiting > 0),
+            earliest_ms: (self.supplement.waiting > 0).then_some(self.supplement.earliest_ms),
             given_up: losses.given_up,
             expired: losses.expired,
             last_loss_ms: Some(losses.at_ms).filter(|it| *it > 0),

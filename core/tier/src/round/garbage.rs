@@ -82,7 +82,7 @@ impl Garbage {
 
 impl Turn<'_> {
     pub(super) async fn clean(&mut self, heads: &Heads) -> Result<(), Failure> {
-        let newest = Some(heads.committed).filter(|_| mutant!(DeletesBeforePublished));
+        let newest = mutant!(DeletesBeforePublished).then_some(heads.committed);
         let Some(published) = newest.or(heads.published) else {
             return Ok(());
         };

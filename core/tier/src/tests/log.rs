@@ -122,7 +122,7 @@ impl Log {
 
     /// The closed segments behind an offset.
     pub(super) fn segments(&self, from: Offset) -> Vec<Piece> {
-        let piece = |batches: &[Stored]| Piece {
+        let piece = |batches: &[Stored; SEGMENT_BATCHES]| Piece {
             end: batches.last().unwrap().header.next_offset(),
             bytes: batches.iter().map(|it| it.bytes.len() as u64).sum(),
             newest_ms: batches
@@ -131,10 +131,7 @@ impl Log {
                 .max()
                 .unwrap(),
         };
-        self.from(from)
-            .chunks_exact(SEGMENT_BATCHES)
-            .map(piece)
-            .collect()
+        self.from(from).as_chunks().0.iter().map(piece).collect()
     }
 }
 

@@ -56,7 +56,7 @@ fn set_up(world: &mut World, story: Story) {
     }
     if story == Story::Deletes || story != Story::KeepsAll && world.below(3) == 0 {
         world.settings.retention = Retention {
-            ms: Some(4000).filter(|_| world.below(2) == 0),
+            ms: (world.below(2) == 0).then_some(4000),
             bytes: Some(1000 + world.rng.below(5000)),
         };
     }

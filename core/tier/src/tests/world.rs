@@ -164,7 +164,7 @@ impl World {
             (
                 ms,
                 world.rng.bytes16()[0] % 12,
-                Some(value).filter(|_| world.below(4) > 0),
+                (world.below(4) > 0).then_some(value),
             )
         };
         let records: Vec<_> = (0..=self.below(3)).map(|_| record(self)).collect();

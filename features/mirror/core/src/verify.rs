@@ -127,7 +127,7 @@ fn compare_within<L: Logs>(logs: &mut L, wish: Wish, max_keys: usize) -> Result<
         logs,
         is_compacted: wish.is_compacted,
         offsets: outcome.offsets.clone(),
-        shares: vec![0..=u128::MAX],
+        shares: Vec::from_iter(Some(0..=u128::MAX)),
         max_keys,
     };
     while let Some(share) = pass.shares.pop() {

@@ -134,7 +134,7 @@ fn subscribe(call: &mut Call<'_>, instance: &Instance, body: Fields<'_>) -> Done
         }
         (Some(text), true) => {
             // As in Java, it has to match the whole name.
-            let whole = Some(format!("^(?:{text})$")).filter(|_| text.len() <= MAX_PATTERN_BYTES.0);
+            let whole = (text.len() <= MAX_PATTERN_BYTES.0).then(|| format!("^(?:{text})$"));
             let built = whole.and_then(|it| {
                 let mut builder = RegexBuilder::new(&it);
                 builder.size_limit(MAX_PATTERN_BYTES.1).build().ok()

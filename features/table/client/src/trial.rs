@@ -34,7 +34,6 @@ pub(crate) fn check(location: &str, file: &Spooled, columns: &[i32]) -> TableRes
 }
 
 /// The command `try-parquet`, which has the file as its input. Errors are left to the writer, which meets them too.
-#[must_use]
 pub fn try_parquet(columns: &[i32]) -> ExitCode {
     let Ok(bytes) = Spooled::of_stdin().and_then(Spooled::into_bytes) else {
         return ExitCode::FAILURE;

@@ -297,8 +297,9 @@ impl World {
         {
             files.entry(location).or_insert(bytes);
         }
-        Some(act(&mut files))
-            .filter(|_| !self.has_fault(2 * calls))
+        let done = act(&mut files);
+        (!self.has_fault(2 * calls))
+            .then_some(done)
             .ok_or_else(no_answer)
     }
 }

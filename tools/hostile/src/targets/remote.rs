@@ -126,5 +126,5 @@ fn partition(rng: &mut Rng, node: &Node, id: TopicPartition) -> (LeaderEpoch, Op
         8 => head.last_epoch = LeaderEpoch(i32::MIN),
         _ => {}
     }
-    (epoch, Some(head).filter(|_| !one_in(rng, 8)))
+    (epoch, (!one_in(rng, 8)).then_some(head))
 }

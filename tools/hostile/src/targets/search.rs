@@ -123,7 +123,7 @@ impl Target for Search {
 
     fn seal(&self, input: &mut [u8]) {
         let Self::Index = self else { return };
-        for (number, page) in (0_u64..).zip(input.chunks_exact_mut(PAGE_BYTES)) {
+        for (number, page) in (0_u64..).zip(input.as_chunks_mut::<PAGE_BYTES>().0) {
             let (payload, checksum) = page.split_at_mut(PAGE_BYTES - 4);
             // The partition and the first offset are 0.
             let covered: [&[u8]; 5] = [

@@ -148,7 +148,7 @@ impl Steady<'_> {
     /// Hands records to their lanes.
     async fn make_records(&self, mut client: Client) {
         let (gap, mut at) = (|| self.meter.borrow().gap_ns, None);
-        for records in 1_u64.. {
+        for records in 1..=u64::MAX {
             let gap_ns = client.executor().until(gap).await;
             let due = at.unwrap_or_else(|| client.now());
             let lane = &self.lanes[client.dice.index(self.lanes.len())];

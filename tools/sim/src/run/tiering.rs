@@ -124,7 +124,7 @@ pub(super) fn draw(seed: Seed, setup: &mut Setup, has_faults: bool) {
         weather: weather(&mut rng, setup, calm)
             .filter(|_| has_faults)
             .collect(),
-        copy: Some(copy).filter(|_| has_faults && rng.below(16) == 0),
+        copy: (has_faults && rng.below(16) == 0).then_some(copy),
         short_disk,
         has_unclean_topic: setup.brokers > 2 && rng.below(3) == 0,
         switches: switches(&mut seed.stream(Purpose::Tiering, 4), setup),

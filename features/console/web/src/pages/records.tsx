@@ -36,7 +36,7 @@ export function Records({ name }: { name: string }) {
 }
 
 function Tail({ name }: { name: string }) {
-  const after = useRef<Found["after"]>();
+  const after = useRef<Found["after"]>(undefined);
   const [isPaused, setPaused] = useState(false);
   const [records, setRecords] = useState<KafkaRecord[]>();
   const [trouble, setTrouble] = useState<string[]>([]);

@@ -132,7 +132,7 @@ pub(super) async fn plan(
 /// Writes back whatever the document names, until it is dropped.
 pub(super) async fn run(mirror: MirrorCoordinator) {
     let (mut earlier, mut due) = (Vec::new(), mirror.handle.now().mono);
-    for turn in 0.. {
+    for turn in 0..usize::MAX {
         let is_wanted = || {
             let stored = mirror.stored();
             let state = &stored.document.state;

@@ -184,7 +184,7 @@ impl Write {
                 Ok(Some(Refusal::new(42209, why).into()))
             }
             Err(why) => {
-                self.in_doubt = Some((at, decision)).filter(|_| !mutant!(DoubtForgotten));
+                self.in_doubt = (!mutant!(DoubtForgotten)).then_some((at, decision));
                 Err(why)
             }
         }

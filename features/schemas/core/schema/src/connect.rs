@@ -75,7 +75,7 @@ impl Logical {
     pub(crate) fn decimal(precision: Option<&str>, scale: &str) -> Option<Self> {
         let precision = precision.map_or(Some(MOST_DIGITS), |it| it.parse().ok())?;
         let scale = scale.parse().ok()?;
-        Some(Self::Decimal(precision.max(scale), scale)).filter(|_| precision > 0)
+        (precision > 0).then_some(Self::Decimal(precision.max(scale), scale))
     }
 
     /// The type of a field whose values have the type `plain`. It stays that if they can not stand for this, or are as good.

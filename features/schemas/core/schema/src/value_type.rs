@@ -120,7 +120,8 @@ impl Expansion {
                 types: 0,
                 open: Vec::new(),
             };
-            Some(expand(&mut expansion)).filter(|_| expansion.types <= MAX_TYPES)
+            let expanded = expand(&mut expansion);
+            (expansion.types <= MAX_TYPES).then_some(expanded)
         };
         (1..=MAX_LEVELS)
             .rev()

@@ -213,7 +213,7 @@ impl Log {
                 key: b"h",
                 value: Some(header.as_bytes()),
             };
-            let key = Some(key.as_bytes()).filter(|_| rng.below(4) > 0);
+            let key = (rng.below(4) > 0).then_some(key.as_bytes());
             let headers = (rng.below(4) == 0).then_some(header);
             builder
                 .append_at(offset, offset.0, key, value.as_deref(), headers)

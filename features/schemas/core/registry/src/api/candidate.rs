@@ -82,7 +82,7 @@ impl<'a> Candidate<'a> {
                     .ok_or_else(|| Refusal::invalid_schema(&fault))?;
                 (
                     schema,
-                    Some(fault).filter(|_| config.validate_new_schemas != Some(false)),
+                    (config.validate_new_schemas != Some(false)).then_some(fault),
                 )
             }
         };

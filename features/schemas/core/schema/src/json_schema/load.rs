@@ -510,7 +510,7 @@ impl<'a> Loader<'a> {
             it.patterns.push((self.pattern(source), self.child(json)));
         }
         let newer = ["dependentRequired", "dependentSchemas"]
-            .map(|it| Some(it).filter(|_| self.place.draft >= Draft::Of2019));
+            .map(|it| (self.place.draft >= Draft::Of2019).then_some(it));
         for keyword in newer.into_iter().flatten().chain(["dependencies"]) {
             for (name, json) in self.members(keyword) {
                 match names(json) {

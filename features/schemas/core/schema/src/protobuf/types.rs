@@ -12,7 +12,7 @@ use crate::Logical;
 const MAX_MEANINGS: usize = 8;
 
 /// The messages that indexes can mean, the likeliest first.
-pub(super) type Meanings = SmallVec<[MessageId; MAX_MEANINGS]>;
+pub(super) type Meanings = SmallVec<MessageId, MAX_MEANINGS>;
 
 /// The place of a message in [`Types`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 use super::types::{Field, Form, Kind, Label, Message, MessageId, Types};
 use super::wire::{Reader, Scalar, Wire};
@@ -39,7 +39,7 @@ pub(super) fn payload(
 ) -> Result<(), PayloadError> {
     Walker {
         types,
-        records: smallvec![(0, Wire::Bytes(payload))],
+        records: SmallVec::from([(0, Wire::Bytes(payload))]),
         budget,
         visitor,
     }
@@ -61,7 +61,7 @@ fn has_only_fields_of(message: &Message, bytes: &[u8]) -> bool {
 struct Walker<'a, 'b, V> {
     types: &'a Types,
     /// The place of the field and the value, for each record of the messages that are open.
-    records: SmallVec<[(usize, Wire<'a>); 64]>,
+    records: SmallVec<(usize, Wire<'a>), 64>,
     budget: &'b mut Budget,
     visitor: &'b mut V,
 }
@@ -71,7 +71,7 @@ type Run = Range<usize>;
 type Walked = Result<(), PayloadError>;
 
 /// The text of a number, on the stack.
-struct Digits(SmallVec<[u8; 64]>);
+struct Digits(SmallVec<u8, 64>);
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Key<'a> {
@@ -309,7 +309,7 @@ impl<'a, V: Visitor> Walker<'a, '_, V> {
         run: Run,
         depth: usize,
     ) -> Walked {
-        let mut entries = SmallVec::<[_; 8]>::with_capacity(run.len());
+        let mut entries = SmallVec::<_, 8>::with_capacity(run.len());
         for at in run {
             let mut values = self.collect(entry, at..at + 1, depth)?;
             let keys = self.take(&mut values, 0);
@@ -444,7 +444,7 @@ impl Digits {
 
 impl Write for Digits {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        self.0.extend_from_slice(text.as_bytes());
+        self.0.extend(text.as_bytes());
         Ok(())
     }
 }

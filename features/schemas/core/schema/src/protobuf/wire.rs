@@ -179,7 +179,7 @@ impl<'a> Reader<'a> {
     }
 
     fn group(&mut self, number: u32) -> Result<Wire<'a>, PayloadError> {
-        let (start, mut open) = (self.0, SmallVec::<[u32; 8]>::from_slice(&[number]));
+        let (start, mut open) = (self.0, SmallVec::<u32, 8>::from([number]));
         loop {
             let body = start.split_at(start.len() - self.0.len()).0;
             match self.tag()? {

@@ -197,7 +197,8 @@ impl Stand {
     ) -> (Option<T>, String) {
         self.killed_at
             .set(lifetime.map_or(Mono::MAX, |it| self.time() + it));
-        let result = Some(program()).filter(|_| !self.is_killed());
+        let result = program();
+        let result = (!self.is_killed()).then_some(result);
         self.killed_at.set(Mono::MAX);
         (
             result,

@@ -235,7 +235,7 @@ impl<'a> TextFormat<'a> {
     }
 
     fn value(&mut self, depth: usize) -> Option<()> {
-        match Some(self.peek()).filter(|_| depth < MAX_NESTING)? {
+        match (depth < MAX_NESTING).then_some(self.peek())? {
             open @ ("{" | "<") => {
                 self.skip(open);
                 self.out.push("{".to_owned());
