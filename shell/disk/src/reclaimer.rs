@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use chronik_runtime::log;
 
@@ -59,8 +59,13 @@ fn reclaim(removed: &Receiver<Arc<File>>) {
         let Some(file) = Arc::into_inner(file) else {
             continue;
         };
-        let cut =
-            is_ours_alone(&file).and_then(|alone| if alone { cut_down(&file) } else { Ok(()) });
+        let cut = is_ours_alone(&file).and_then(|alone| {
+            if alone {
+                cut_down(&file, thread::sleep)
+            } else {
+                Ok(())
+            }
+        });
         if let Err(error) = cut {
             log!(DEBUG, %error, "a removed file is given back at once");
         }
@@ -72,7 +77,7 @@ fn is_ours_alone(file: &File) -> io::Result<bool> {
     Ok(file.metadata()?.nlink() == 0 && is_only_handle(file))
 }
 
-fn cut_down(file: &File) -> io::Result<()> {
+fn cut_down(file: &File, mut pause: impl FnMut(Duration)) -> io::Result<()> {
     let mut length = file.metadata()?.len();
     while length > 0 {
         let began = Instant::now();
@@ -80,15 +85,13 @@ fn cut_down(file: &File) -> io::Result<()> {
         file.set_len(length)?;
         // Only what the file system has noted for good is free.
         sync_all(file)?;
-        thread::sleep(pacing::pause_after(began.elapsed()));
+        pause(pacing::pause_after(began.elapsed()));
     }
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     const DEADLINE: Duration = Duration::from_secs(20);
@@ -104,29 +107,20 @@ mod tests {
         file.metadata().unwrap().len()
     }
 
-    /// Waits until the file is empty, and brings the lengths that it had.
-    fn lengths(file: &File) -> Vec<u64> {
+    fn wait_until_empty(file: &File) {
         let began = Instant::now();
-        let mut seen = vec![length(file)];
-        while seen.last() != Some(&0) {
-            assert!(began.elapsed() < DEADLINE, "{seen:?}");
-            seen.push(length(file));
+        while length(file) > 0 {
+            assert!(began.elapsed() < DEADLINE);
+            thread::yield_now();
         }
-        seen.dedup();
-        seen
     }
 
     #[test]
     fn a_file_goes_in_steps() {
         let (removed, observer) = file(5 * STEP_BYTES + 1);
-        Reclaimer::start().unwrap().take(removed);
-        let seen = lengths(&observer);
-        assert!(seen.len() > 2, "gone at once: {seen:?}");
-        let cuts = seen.iter().skip(1);
-        assert!(
-            cuts.copied().all(|length| length % STEP_BYTES == 0),
-            "{seen:?}"
-        );
+        let mut seen = Vec::new();
+        cut_down(&removed, |_| seen.push(length(&observer))).unwrap();
+        assert_eq!(seen, [5, 4, 3, 2, 1, 0].map(|it| it * STEP_BYTES));
     }
 
     #[test]
@@ -156,7 +150,7 @@ mod tests {
 
         let (last, observer) = file(BYTES);
         reclaimer.take(last);
-        lengths(&observer);
+        wait_until_empty(&observer);
         let backup = File::open(path("backup")).unwrap();
         assert_eq!([&sent, &copier, &backup].map(length), [BYTES; 3]);
     }

@@ -33,7 +33,8 @@ pub(super) fn open(bucket: &str, given: &Given<'_>) -> Result<Cloud, String> {
         .with_base_url(url)
         .with_credentials(Arc::clone(&keys))
         .with_http_connector(transport.clone())
-        .with_retry(no_retries());
+        .with_retry(no_retries())
+        .with_disable_bulk_delete(true);
     Ok(Cloud {
         signer: Some(Signer::Google(keys)),
         library: Box::new(library.build().map_err(|error| error.to_string())?),
