@@ -38,13 +38,13 @@ def test_a_busy_key_stops_no_other_and_keeps_its_order_through_a_kill(servers: C
     assert get(member, 1) == {0: 1} and member.acknowledge((0, 0, RELEASE)) == 0
     assert finish(member, 18) == others
     wait_figures(queue, lag=17_982, delayed=1, blocked=17_981)
-    report = cancel(queue, "998-999")
+    report = cancel(queue, "998-999", "--execute")
     assert "cancelled" in report and "finished before" in report, report
 
     with kill_and_start(servers, queue.leader()):
         assert queue.append(keyed(b"busy", b"other")) == 18_000 and finish(member, 1) == [18_001]
-        cancel(queue, "0-0")
-        cancel(queue, "300-990")
+        cancel(queue, "0-0", "--execute")
+        cancel(queue, "300-990", "--execute")
         assert finish(member, 310) == [*range(1, 300), *range(991, 998), *range(1_000, 1_004)]
     assert stored(queue).size < 10_000
 
@@ -58,12 +58,13 @@ def test_jobs_in_a_back_off_stop_no_other_and_keep_their_attempts_through_a_kill
         assert member.acknowledge((first, first + 999, [RELEASE, ACCEPT] * 500)) == 0
     wait_figures(queue, lag=20_000, delayed=20_000)
 
-    with kill_and_start(servers, queue.leader()):
+    with kill_and_start(servers, preferred := queue.leader()):
         assert queue.produce(1) == 40_000 and finish(member, 1) == [40_000]
         # A new leader waits no longer than the back-off of its settings.
-        queue.ports = [node.port for node in servers.nodes if node.is_running()]
+        queue.ports = [node.port for node in servers.running()]
         queue.configure(backoff(1))
-    with kill_and_start(servers, queue.leader()):
+    wait_until("the first leader", PATIENCE_S, lambda: queue.leader() == preferred)
+    with kill_and_start(servers, preferred):
         counts: dict[int, int] = {}
         while len(counts) < 20_000:
             found = get(member, 2_000)

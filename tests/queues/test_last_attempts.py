@@ -27,6 +27,7 @@ def test_a_last_attempt_is_the_only_job_of_its_poll(servers: Cluster, topic: str
             written.remove((last.partition(), last.offset()))
 
 
+@pytest.mark.alone
 def test_java_gets_no_two_last_attempts_of_different_leaders_in_a_poll(
     three_nodes: Cluster,
     topic: str,
