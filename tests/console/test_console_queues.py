@@ -145,7 +145,7 @@ def test_a_person_runs_a_waiting_job_now_and_cancels_by_key(server: ChronikBroke
     person.click("Cancel these records")
     expect(person.rows("Waiting records")).to_have_text([re.compile("ada")])
     person.check_both_widths()
-    Api(server).ask("POST", f"topics/{topic}/partitions", {"partitions": 2}, status=409)
+    Api(server).ask("PATCH", f"topics/{topic}", {"partitions": 2}, status=409)
 
 
 def test_each_dead_letter_goes_back_to_its_own_topic(server: ChronikBroker, topic: str):

@@ -59,7 +59,7 @@ def running(cloud: Cloud) -> Iterator[Cloud]:
 
 @pytest.fixture(scope="module")
 def azure(tmp_path_factory) -> Iterator[Cloud]:
-    require_tool(str(clouds.NODE))
+    require_tool("node")
     require_tool(str(clouds.AZURITE))
     yield from running(Azure(tmp_path_factory.mktemp("azure")))
 

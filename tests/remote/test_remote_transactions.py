@@ -113,7 +113,7 @@ def leave_marker_behind(bootstrap: str, writer: Writer) -> tuple[Writer, int]:
     """Aborts a transaction behind an open one, at whose first record uploads end. Returns that one and its offset."""
     holder = Writer(bootstrap, "holder")
     holder.write(bytes(2_000))
-    for _ in range(30):
+    for _ in range(100):
         writer.write(bytes(500_000))
     writer.end(False)
     return holder, min(holder.open)
@@ -141,7 +141,7 @@ def test_a_new_replica_that_is_elected_before_it_has_a_marker_writes_it(cluster:
     _holder, head_end = leave_marker_behind(old.bootstrap, writer)
     wait_edge(old, "orders", LOCAL_START, head_end)
     new.start()
-    wait_until("the base", PATIENCE_S, lambda: "as the bucket has the records" in new.stderr())
+    wait_until("the base", PATIENCE_S, lambda: any(new.data_dir.glob(f"topics/orders-0.*/{head_end:020}.log")))
     old.kill9()
     cluster.wait_for("orders", "no leader", lambda it: it.leader < 0)
     elect = lambda: command(other.bootstrap, "cluster", "elect", "--topic=orders", "--accept-data-loss")
@@ -162,7 +162,7 @@ def test_a_recovery_of_uploads_of_feature_version_1_finds_a_transaction_behind_o
     broker.kill9()
     new = started(tmp_path, TRANSACTIONS)
     remote("recover", tmp_path, brokers=new.bootstrap)
-    new.wait_for_line("the markers of 1 transactions")
+    wait_marker_at_end(new)
 
 
 def test_a_transaction_that_hangs_holds_the_uploads_of_its_partition_back(started, tmp_path: Path):

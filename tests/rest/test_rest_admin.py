@@ -6,9 +6,11 @@ import pytest
 
 from rest.proxies import SMALL, Proxy, open_port
 from schemas.registries import basic
-from security.acls import AUTHORIZER
+from security.acls import AUTHORIZER, Acl
 from support.commands import json_of
 from support.harness import ChronikBroker
+from support.requests import ask
+from support.routes import call
 from support.serving import scratch, serve
 
 pytestmark = pytest.mark.chronik_only
@@ -80,6 +82,7 @@ def test_an_acl_is_found_and_deleted_by_its_own_fields(request: pytest.FixtureRe
         assert proxy.error(f"DELETE {V3}/acls?{urlencode(query)}") == 400
     assert (found("DELETE", acl), found("DELETE", acl)) == ([acl], [])
     assert len(json_of(broker.bootstrap, "acl", "list")) == len(neighbours)
-    # The cluster's first ACL locks everybody else out.
-    assert proxy.send(f"POST {V3}/acls", acl | {"resource_type": "CLUSTER", "resource_name": "kafka-cluster"})[0] == 201
+    # The cluster's first ACL locks everybody else out, so the proxy refuses it.
+    assert proxy.error(f"POST {V3}/acls", acl | {"resource_type": "CLUSTER", "resource_name": "kafka-cluster"}) == 400
+    call(broker, ask("CreateAcls", "", creations=[Acl("a", "Describe", "Cluster").creation()]))
     assert proxy.error(f"POST {V3}/acls", acl) == proxy.error(f"POST {V3}/topics", {"topic_name": "a"}) == 40301

@@ -31,6 +31,8 @@ class DuckDb:
         if endpoint := s3_properties().get("s3.endpoint", "").removeprefix("http://"):
             keys = "KEY_ID 'tests', SECRET 'secret', REGION 'us-east-1'"
             self.sql(f"CREATE SECRET (TYPE s3, {keys}, ENDPOINT '{endpoint}', URL_STYLE 'path', USE_SSL false)")
+            # If a catalog overrules that secret, the request still goes to the tests' store, which notes its user.
+            self._db.execute(f"SET s3_endpoint = '{endpoint}'; SET s3_url_style = 'path'; SET s3_use_ssl = false")
         self.sql(f"ATTACH '' AS lake (TYPE iceberg, ENDPOINT '{lake.url}', {login})")
 
     def sql(self, query: str) -> list[Row]:

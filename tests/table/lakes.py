@@ -14,12 +14,15 @@ from typing import TYPE_CHECKING, Any
 import fastavro
 
 from schemas.registries import register
+from security.acls import Acl
+from support import routes
 from support.admin import create_topic
 from support.commands import command, json_of, output_of
 from support.deadline import watch
 from support.harness import HOST, SMALL, ChronikBroker
 from support.producing import Record, write_records
 from support.reading import assert_same, read_topic
+from support.requests import ask
 from support.web import add_port
 
 if TYPE_CHECKING:
@@ -91,6 +94,10 @@ class Lake:
             return prefix + out.getvalue()
 
         return serialize
+
+    def hide_status(self) -> None:
+        """The cluster's first ACL takes Describe from everybody else, which the command line would refuse."""
+        routes.call(self.broker, ask("CreateAcls", "", creations=[Acl("admin", "Describe", "Cluster").creation()]))
 
     def run(self, *words: object) -> str:
         return output_of(self.bootstrap, *words)

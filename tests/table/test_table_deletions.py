@@ -8,7 +8,7 @@ import pytest
 from confluent_kafka import OFFSET_END, KafkaError, KafkaException, TopicPartition
 
 from remote.fake_s3 import FakeS3, away, sound
-from security.acls import AUTHORIZER, Acl
+from security.acls import AUTHORIZER
 from support.admin import admin, create_topic, delete_records, set_config
 from support.clusters import Cluster
 from support.commands import said_by
@@ -132,7 +132,7 @@ def test_a_stopped_table_keeps_its_topic_and_names_the_way_out(lake: Lake) -> No
 def test_a_user_who_may_not_see_the_status_is_not_told_the_cause(new_lake: NewLake) -> None:
     lake = new_lake(AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"})
     stop(lake)
-    call(lake.broker, ask("CreateAcls", "", creations=[Acl("admin", "Describe", "Cluster").creation()]))
+    lake.hide_status()
     said = reason(lake)
     assert "its table is stopped" in said and "mode append" not in said
 

@@ -262,6 +262,9 @@ def test_a_query_by_the_newest_name_is_right_or_the_table_has_stopped_for_the_sp
         about = f"seed {SEED}, {topic}:\n" + "\n".join(form.text(it) for _, it in written) + f"\n{status}"
         assert all("was renamed to" in it for it in status["changes"]), about
         named = set(re.findall(r"the field (\w+) is ", " ".join(changes)))
+        # A field that was split stays so under its later names.
+        fields = [it for version in history.versions for it in flat(version)]
+        named |= {name for it in fields if named & set(it.names) for name in it.names}
         assert named <= history.doubtful_names() and status["rejected_records"] == 0, about
         decoded = [form.decode(version, newest, it) for (_, version), it in zip(written, payloads, strict=True)]
         for path, kind in paths(newest, named):

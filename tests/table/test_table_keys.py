@@ -174,7 +174,7 @@ def test_the_table_of_a_topic_that_grows_keeps_the_newest_values(lake: Lake) -> 
     lake.write("t", numbered(0, 100, keys=100))
     set_config(lake.bootstrap, "t", TABLE)
     lake.run("topic", "alter", "t", "--partitions", "3")
-    assert len(lake.rows("t")) == 100
+    assert lake.settle("t")["rows"] == 100
     set_config(lake.bootstrap, "t", OFF)
     lake.run("table", "drop", "t")
     lake.write("t", [*numbered(100, 100, keys=100), *({"key": f"k{it}", "value": None} for it in range(20))])

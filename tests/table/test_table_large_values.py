@@ -27,9 +27,11 @@ COLUMNS: dict[str, tuple[str, str, Callable[[Any], Any]]] = {
     "texts": ("text[]", "array_agg(hash)", list),
     "ints": ("int[]", "array_agg(hashtext(hash))", list),
     "longs": ("bigint[]", "array_agg(hashtextextended(hash, n))", list),
-    "doubles": ("float8[]", "array_agg(hashtext(hash) / 7.0)", list),
     "uuids": ("uuid[]", "array_agg(hash::uuid)", list),
     "blobs": ("bytea[]", "array_agg(decode(hash, 'hex'))", lambda all: [bytes.fromhex(it[2:]) for it in all]),
+    # For these Debezium sends null.
+    "doubles": ("float8[]", "array_agg(hashtext(hash) / 7.0)", list),
+    "shorts": ("int2[]", "array_agg(hashtext(hash) % 32000)", list),
 }
 
 
@@ -77,3 +79,10 @@ def test_the_table_equals_its_source_or_has_stopped_and_says_what_to_change(
     assert_follows("the whole rows", 2)
     run("UPDATE items SET version = 3")
     assert_follows("the next update", 3)
+
+    run("UPDATE items SET body = '', blob = '', document = '1', plain = '1', texts = NULL, ints = NULL, longs = NULL")
+    run("UPDATE items SET uuids = NULL, blobs = NULL, version = 4")
+    assert_follows("the small values", 4)
+    run("ALTER TABLE items REPLICA IDENTITY DEFAULT; UPDATE items SET version = 5 WHERE id = 1")
+    lake.wait_trouble(TOPIC, "stopped", "Debezium may not have sent the value of ints, doubles, shorts")
+    assert [it["version"] for it in lake.values(TOPIC)] == [4, 4]

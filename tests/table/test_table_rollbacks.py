@@ -114,6 +114,6 @@ def test_a_caller_who_sees_no_status_can_not_delete_the_topic(new_lake: Callable
     lake = new_lake(AUTHORIZER | {"allow.everyone.if.no.acl.found": "true"})
     make_current(lake, fill(lake))
     wait_stopped(lake)
-    lake.run("acl", "create", "--allow=User:admin", "--operation=describe", "--cluster")
+    lake.hide_status()
     said = said_by(lake.bootstrap, "topic", "delete", "t", status=1)
     assert "with Describe on the cluster" in said and len(consumed(lake.bootstrap, "t")) == 14

@@ -50,6 +50,8 @@ pub struct Shredder {
 pub struct Reading {
     members: Members,
     shape: Shape,
+    /// The columns of a change event that [have no placeholder](placeholder::has_none).
+    unmarked: Vec<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,8 +66,8 @@ enum Shape {
 
 /// What a value on the tape gives.
 enum Decoded<'a> {
-    /// The members of this node are the columns.
-    Row(usize, &'a Members),
+    /// The members of this node are the columns. In the named ones, null may stand for a value that was not sent.
+    Row(usize, &'a Members, &'a [String]),
     Null,
     NoRow(Shredded),
 }
@@ -179,6 +181,9 @@ impl Shredder {
         let envelope = Envelope::of(&value)
             .filter(|it| self.upsert && (it.is_of_debezium || is_flattened(it)));
         let is_mistaken = envelope.as_ref().is_some_and(|it| !it.is_of_debezium);
+        let of_event = envelope.iter().flat_map(|it| it.columns);
+        let unmarked = of_event.filter(|it| placeholder::has_none(&it.value));
+        let unmarked = Vec::from_iter(unmarked.map(|it| it.name.clone()));
         let (shape, row) = match envelope {
             Some(it) => (Shape::ChangeEvent, it.row.clone()),
             None if matches!(value, ValueType::Record { .. }) => (Shape::Record, value),
@@ -193,7 +198,11 @@ impl Shredder {
         }
         self.columns.advance(next, gate)?;
         self.layout = layout_of(&self.columns.fields);
-        Ok(Ok(Reading { members, shape }))
+        Ok(Ok(Reading {
+            members,
+            shape,
+            unmarked,
+        }))
     }
 
     /// Adds the row of a record to `rows`, which were made for the current [`Self::fields`].
@@ -207,16 +216,17 @@ impl Shredder {
         gate: Gate<'_>,
         rows: &mut Rows,
     ) -> TableResult<Shredded> {
-        let value = match self.decode(record, content) {
+        let (value, unmarked) = match self.decode(record, content) {
             Ok(Decoded::NoRow(shredded)) => return Ok(shredded),
             Ok(Decoded::Null) if self.upsert => return Ok(Shredded::Deletion),
-            Ok(Decoded::Null) => None,
-            Ok(Decoded::Row(node, members)) => Some((node, members)),
+            Ok(Decoded::Null) => (None, &[][..]),
+            Ok(Decoded::Row(node, members, unmarked)) => (Some((node, members)), unmarked),
             Err(error) => return self.reject(record, None, &error, gate, rows),
         };
         let checked = value.filter(|_| self.upsert);
         let is_plain = matches!(content, Content::Plain(..));
-        let lacking = checked.and_then(|it| placeholder::erase(&mut self.tape, it.0, is_plain));
+        let lacking =
+            checked.and_then(|it| placeholder::erase(&mut self.tape, it.0, is_plain, unmarked));
         if let Some(why) = &lacking {
             gate.pass(Cause::Placeholder, vec![why.clone()])?;
         }
@@ -314,7 +324,13 @@ impl Shredder {
         };
         check_key()?;
         let row = row.filter(|it| !tape.is_null(*it));
-        Ok(row.map_or(Decoded::Null, |it| Decoded::Row(it, &reading.members)))
+        let unmarked = match reading.unmarked.is_empty() || !placeholder::is_partial(tape, value) {
+            true => &[][..],
+            false => &reading.unmarked,
+        };
+        Ok(row.map_or(Decoded::Null, |it| {
+            Decoded::Row(it, &reading.members, unmarked)
+        }))
     }
 
     /// Adds a row with the error, and with what fits of `value`.

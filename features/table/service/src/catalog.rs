@@ -167,7 +167,9 @@ impl CatalogPort {
         let body = match question {
             Question::Config => {
                 // A table's `config` would overrule a reader's own address, and DuckDB would drop its keys for it.
-                let defaults = self.warehouse.bucket_properties();
+                let mut defaults = self.warehouse.bucket_properties().clone();
+                // It would also drop them for the region, unless it knows that the port hands out none.
+                defaults.insert("access_delegation_mode", "none".to_owned());
                 json!({"defaults": defaults, "overrides": {}, "endpoints": endpoints()})
             }
             Question::Namespaces if values.contains_key("namespace") => json!({"namespaces": []}),

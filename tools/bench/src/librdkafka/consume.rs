@@ -119,7 +119,7 @@ fn ended(ends: &mut BTreeMap<i32, i64>, (partition, offset): (i32, i64)) {
 /// Takes `wanted` from what is left, or all of that.
 fn take_up_to(left: &AtomicU64, wanted: u64) -> u64 {
     let take = |left: u64| Some(left.saturating_sub(wanted));
-    let before = left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+    let before = left.try_update(Ordering::Relaxed, Ordering::Relaxed, take);
     wanted.min(before.unwrap_or(0))
 }
 

@@ -2,6 +2,7 @@
 //!
 //! Only the current snapshot is kept. Manifests keep their own schemas and headers, whichever engine has written them.
 
+use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use chronik_model::IntoBTree;
@@ -59,10 +60,16 @@ impl<'a> Moved<'a> {
             edit(&mut snapshot);
             (snapshot.manifest_list, _) = moved.rewrite(&current.manifest_list, &|manifest| {
                 let path = manifest["manifest_path"].as_str().unwrap_or_default();
-                let (path, length) = moved.rewrite(path, &|it| moved.entry(it, rewrite_deletes))?;
+                let has_entries = Cell::new(false);
+                let (path, length) = moved.rewrite(path, &|it| {
+                    let stays = moved.entry(it, rewrite_deletes)?;
+                    has_entries.update(|it| it | stays);
+                    Ok(stays)
+                })?;
                 (manifest["manifest_path"], manifest["manifest_length"]) =
                     (json!(path), json!(length));
-                Ok(true)
+                // DuckDB fails at a manifest without entries.
+                Ok(has_entries.get())
             })?;
             new["snapshot-log"] =
                 json!([{"snapshot-id": current.snapshot_id, "timestamp-ms": current.timestamp_ms}]);

@@ -1,6 +1,6 @@
 //! Debezium's placeholder for a large value that an update has not changed, and that the source's log therefore lacks.
 
-use chronik_schema::Leaf;
+use chronik_schema::{Leaf, ValueType};
 
 use super::tape::Tape;
 
@@ -14,22 +14,56 @@ const TEXTS: [&str; 5] = [
     r#"{"__debezium_unavailable_value":"__debezium_unavailable_value"}"#,
 ];
 
+/// Whether Debezium may send null in place of a placeholder for this type. It has one only for some arrays: for `integer[]`,
+/// but not for `smallint[]`, which has the same type here.
+pub(super) fn has_none(value: &ValueType) -> bool {
+    use ValueType::{Bytes, Date, List, Logical, Long, Text};
+    if let Logical(_, plain) = value {
+        return has_none(plain);
+    }
+    let List(item) = value else { return false };
+    let is_text = matches!(&**item, Logical(_, plain) if **plain == Text);
+    !(is_text || matches!(**item, Text | Bytes | Long | Date))
+}
+
+/// Whether a change event is an update without the old row, from which Debezium would have taken the large values.
+pub(super) fn is_partial(tape: &Tape, event: usize) -> bool {
+    let op = tape.member(event, "op").and_then(|it| tape.leaf_at(it));
+    op == Some(Leaf::Text("u"))
+        && tape
+            .member(event, "before")
+            .is_none_or(|it| tape.is_null(it))
+}
+
 /// Makes each member of `row` null that is a placeholder, at any depth. A value that `is_plain` has no members, and counts if it
-/// has one in JSON. Returns that in words, if there was one.
-pub(super) fn erase(tape: &mut Tape, row: usize, is_plain: bool) -> Option<String> {
+/// has one in JSON. So does a null in one of the `unmarked` members. Returns that in words, if there was one.
+pub(super) fn erase(
+    tape: &mut Tape,
+    row: usize,
+    is_plain: bool,
+    unmarked: &[String],
+) -> Option<String> {
     let mut nodes = Vec::new();
     match is_plain {
         true => nodes.extend(tape.parts(row).filter(|it| quotes_one(tape.leaf_at(*it)))),
         false => find(tape, row, &mut nodes),
     }
-    if nodes.is_empty() {
+    let is_null = |name: &&str| tape.member(row, name).is_none_or(|it| tape.is_null(it));
+    let nulls = unmarked.iter().map(String::as_str).filter(is_null);
+    let names = Vec::from_iter(nodes.iter().map(|it| tape.key_of(*it)).chain(nulls));
+    if names.is_empty() {
         return None;
     }
-    let names = Vec::from_iter(nodes.iter().map(|it| tape.key_of(*it))).join(", ");
+    let has = if nodes.is_empty() {
+        "may not have"
+    } else {
+        "has not"
+    };
+    let names = names.join(", ");
     for node in nodes {
         tape.set_null(node);
     }
-    Some(format!("Debezium has not sent the value of {names:.300}"))
+    Some(format!("Debezium {has} sent the value of {names:.300}"))
 }
 
 fn find(tape: &Tape, object: usize, found: &mut Vec<usize>) {
