@@ -17,7 +17,7 @@ from support.harness import Broker
 pytestmark = pytest.mark.chronik_only
 
 ONE_PARTITION = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
-COORDINATOR_NOT_AVAILABLE = 15
+LOAD_IN_PROGRESS = 14
 
 
 def spoil(broker: Broker, topic: str, key_end: bytes, index: int) -> None:
@@ -54,7 +54,7 @@ def test_an_unreadable_offset_stops_its_coordinator_unless_a_later_one_replaces_
     advice = wait_stopped(broker, "__consumer_offsets")
     with wire.Connection(broker.port, PATIENCE_S) as connection:
         answer = connection.call(wire.OFFSET_FETCH, 2, wire.string("g") + struct.pack(">i", -1))
-    assert wire.decode([["s", ["i", "q", "s", "h"]], "h"], answer)[1] == COORDINATOR_NOT_AVAILABLE
+    assert wire.decode([["s", ["i", "q", "s", "h"]], "h"], answer)[1] == LOAD_IN_PROGRESS
     follow(broker.bootstrap, advice)
     watch("the end of the stop", lambda: command(broker.bootstrap, "doctor").stdout, lambda it: "nobody" not in it)
     assert offset_now() == 2

@@ -96,6 +96,8 @@ def three(request: pytest.FixtureRequest) -> Iterator[Loaded]:
     nodes = make_nodes(root, FILE_OF_THREE | bucket_in(root))
     for node in nodes:
         node.properties["broker.rack"] = f"rack-{node.node_id}"
+        # No request is larger than a budget that is set.
+        node.undrawn.add("chronik.memory.bytes")
     with under_load(request, Cluster(nodes)) as loaded:
         yield loaded
 

@@ -427,7 +427,7 @@ def test_a_failover_and_the_way_back(start: Callable[[], Side], topic: str) -> N
     here.write(topic, "new")
     here.write(topic, "new too", partition=1)
     assert here.values(topic) == ["a", "b", "new", "c", "new too"]
-    assert here.read(topic)[2].offset >= 1002 and here.committed(topic, topic) == 2
+    assert here.read(topic)[2].offset == here.committed(topic, topic) == 1002
 
     # The old source is elected so often that its epochs pass those of the new records.
     for _ in range(3):

@@ -240,13 +240,14 @@ def test_each_missing_right_is_named_until_a_backup_works(
         }
 
     on_topics = {"Read on topics": [seen], "DescribeConfigs on topics": [seen], "Describe on groups": ["*"]}
+    on_topics["Describe on transactional-ids"] = ["*"]
     on_cluster = {"Describe on the cluster": [], "DescribeConfigs on the cluster": []}
     first = lacking(Acl("mover", "Describe", "Topic", seen), Acl("mover", "Describe", "Topic", "__consumer_offsets"))
     assert first == on_topics | on_cluster
     second = lacking(*(Acl("mover", it, "Cluster") for it in ("Describe", "DescribeConfigs")))
     assert second == on_topics | {"Describe on topics": [hidden]}
     rest = [Acl("mover", it, "Topic", name) for it in ("Read", "DescribeConfigs") for name in (seen, hidden)]
-    assert lacking(*rest, Acl("mover", "Describe", "Group", "*"), status=0) == {}
+    assert lacking(*rest, *(Acl("mover", "Describe", it, "*") for it in ("Group", "TransactionalId")), status=0) == {}
     for_fence = lambda: findings(target, source.secure, "--from-config", config, "--topic", seen)
     assert subjects(for_fence(), "warning", "fence", "lacks a permission") == [seen]
     is_kafka = isinstance(source.broker, KafkaBroker)

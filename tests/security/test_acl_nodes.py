@@ -216,6 +216,7 @@ def test_only_a_node_opens_a_replication_stream(nodes: list[Node]):
 
 def test_a_node_that_its_peers_would_refuse_says_which_line_is_missing(nodes: list[Node]):
     nodes[0].properties |= {"super.users": "User:root", PROTOCOLS: "LOGIN:SASL_PLAINTEXT,OUTSIDE:SASL_PLAINTEXT"}
+    del nodes[0].properties["listener.name.broker.connections.max.reauth.ms"]
     assert nodes[0].refused_start() != 0
     assert "super.users=User:root;User:ANONYMOUS" in nodes[0].stderr()
 

@@ -8,7 +8,7 @@ from urllib.parse import quote_plus
 import pytest
 
 from schemas.registries import basic, fixed
-from security.acls import PREFIXED, Acl
+from security.acls import PREFIXED, TOPIC_REFUSED, Acl
 from security.logins import ADMIN, PLAIN, Login, Session, plain_users, sasl_listener
 from security.tenants import ANN, PAY, Tenants, header
 from support.deadline import PATIENCE_S, wait_until
@@ -39,7 +39,7 @@ def redrive(tenants: Tenants, group: str) -> list[dict]:
     return json.loads(tenants.run(ADMIN, *words, "-o", "json").stdout)
 
 
-def test_redrive_copies_nothing_of_a_topic_that_the_group_has_only_joined(tenants: Tenants):
+def test_redrive_copies_nothing_of_a_topic_that_its_member_may_only_describe(tenants: Tenants):
     tenants.run(PAY, "produce", "pay.roll", "salary")
     tenants.run(ANN, "topic", "create", "ann.g.again")
     tenants.grant(Acl("ann", "Describe", "Topic", "pay.roll"))
@@ -48,8 +48,10 @@ def test_redrive_copies_nothing_of_a_topic_that_the_group_has_only_joined(tenant
         beat = lambda epoch, **more: session.ask(
             "ShareGroupHeartbeat", groupId="ann.g", memberId="m", memberEpoch=epoch, **more
         )
-        join = lambda: beat(0, subscribedTopicNames=["pay.roll"]).get("assignment") or {}
-        wait_until("an assignment", PATIENCE_S, lambda: join().get("topicPartitions"))
+        join = lambda topic: beat(0, subscribedTopicNames=[topic])
+        own = lambda: join("ann.g.again").get("assignment") or {}
+        wait_until("an assignment", PATIENCE_S, lambda: own().get("topicPartitions"))
+        assert join("pay.roll")["errorCode"] == TOPIC_REFUSED
         beat(-1)
     tenants.run(ADMIN, "group", "reset-offsets", "ann.g", "--all-topics", "--to-latest", "--execute", status=None)
     imitate_letter(tenants, "ann.g", "pay.roll", 0)

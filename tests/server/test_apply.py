@@ -21,7 +21,7 @@ from support.tools import require_tool
 
 pytestmark = pytest.mark.chronik_only
 
-EMPTY = "topics: []\nusers: []\nacls: []\nquotas: []\n"
+EMPTY = "topics: []\nusers: []\nacls: []\nquotas: []\ngroups: []\n"
 EVERYTHING = ("--delete-unlisted=topics,users,acls,quotas", "--accept-data-loss")
 SHOP = """\
 topics:
@@ -60,6 +60,7 @@ quotas:
     connection_creation_rate: 50
   - user: ann
     producer_byte_rate: 1048576
+groups: []
 """
 STRIMZI = """\
 apiVersion: v1

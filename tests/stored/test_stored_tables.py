@@ -43,6 +43,9 @@ def test_the_tables_of_a_release_are_as_they_were_and_go_on(home: Path, new_brok
     output_of(restored.bootstrap, "backup", "restore", home / "backup")
     for topic, stored in json.loads((version / "tables.json").read_text()).items():
         set_config(lake.bootstrap, topic, {"chronik.table.lag.ms": "100"})
+        if topic == UPSERTS:
+            # One of the records that the table does not have yet is damaged.
+            lake.follow(lake.wait_trouble(topic, "stopped", "a record is rejected"), "accept")
         assert not lake.settle(topic)["missed_offsets"]
         table, records = lake.table(topic), consumed(lake.bootstrap, topic, PARTITIONS)
         assert (str(table.metadata.table_uuid), len(records)) == (stored["uuid"], stored["records"][0])

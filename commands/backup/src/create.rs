@@ -140,8 +140,7 @@ fn read_ids(
     cluster: &mut Cluster,
     omissions: &mut Omissions<'_>,
 ) -> Result<Vec<ProducerCopy>, CommandError> {
-    let has_none = |it: &mut Cluster| it.transaction_log_ends().is_ok_and(|ends| ends.is_empty());
-    if !cluster.may_describe_transactions()? && !has_none(cluster) {
+    if cluster.hides_transactional_ids()? {
         let line =
             "the snapshot may lack transactional ids: its user lacked Describe on all of them";
         omissions.denied(line.to_owned())?;

@@ -20,21 +20,21 @@
       <artifactId>avro-compiler</artifactId>
       <version>1.12.2</version>
     </dependency>
-    <!-- Confluent's clients for Java load Protobuf and JSON Schema with these. -->
+    <!-- Confluent's clients for Java load Protobuf and JSON Schema with these, in these versions. -->
     <dependency>
       <groupId>com.squareup.wire</groupId>
       <artifactId>wire-schema-jvm</artifactId>
-      <version>7.2.2</version>
+      <version>6.4.5</version>
     </dependency>
     <dependency>
       <groupId>com.github.erosb</groupId>
       <artifactId>everit-json-schema</artifactId>
-      <version>1.14.8</version>
+      <version>1.14.6</version>
     </dependency>
     <dependency>
       <groupId>com.github.erosb</groupId>
       <artifactId>json-sKema</artifactId>
-      <version>0.32.0</version>
+      <version>0.31.0</version>
     </dependency>
   </dependencies>
 

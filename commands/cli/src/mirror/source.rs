@@ -71,6 +71,7 @@ pub(super) fn read(
         users: seen(cluster.users()),
         rules: rules(cluster),
         transactional_ids: seen(cluster.try_transactional_ids()),
+        hides_transactional_ids: cluster.hides_transactional_ids().unwrap_or(false),
         tokens: cluster.tokens(),
     })
 }

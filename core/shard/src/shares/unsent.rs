@@ -43,7 +43,12 @@ impl Replies {
         *unsent -= 1;
         if *unsent == 0 {
             let (_, parts) = self.0.remove(&ticket).expect("it waits");
+            let is_empty = parts.is_empty();
             out.tell_member(ticket, ShareReply::Acquired(parts));
+            if is_empty {
+                // The fetch stands in no line, and would wait beside the records that were taken back.
+                out.tell_member(ticket, ShareReply::Ready);
+            }
         }
     }
 }

@@ -68,8 +68,14 @@ impl Cluster {
         Ok(None)
     }
 
+    /// Whether there may be transactional ids that the client is not shown.
+    pub fn hides_transactional_ids(&mut self) -> ClientResult<bool> {
+        let has_none = |it: &mut Self| it.transaction_log_ends().is_ok_and(|ends| ends.is_empty());
+        Ok(!self.may_describe_transactions()? && !has_none(self))
+    }
+
     /// Whether the client may describe any transactional id. Brokers list no others.
-    pub fn may_describe_transactions(&mut self) -> ClientResult<bool> {
+    fn may_describe_transactions(&mut self) -> ClientResult<bool> {
         let call = calls::describe_transactions(&["chronik-backup-0".to_owned()]);
         let denied = ErrorCode::TransactionalIdAuthorizationFailed.code();
         match self.with_retries(None, |it| it.client.call(Target::Any, &call)) {

@@ -45,6 +45,7 @@ fn with_order_a_record_is_sent_only_if_its_lock_is_stored() {
     bench.send([ShareRequest::Acquire(request)]);
     assert!(bench.acquired(own).is_none());
     bench.pass(5_000);
+    assert_eq!(bench.woken(), [own], "it would wait beside the record");
     assert_eq!(ranges(&bench.acquired(own).unwrap()), []);
     bench.is_journal_paused = false;
     bench.run();

@@ -7,7 +7,7 @@ use chronik_security::authorizer::AUTHORIZER_CLASSES;
 use chronik_security::sasl::Mechanism;
 
 use super::settings::is_alone;
-use super::{Broker, Findings, Seen, Survey, Trial, Unseen};
+use super::{Broker, Findings, Seen, Source, Survey, Target, Trial, Unseen};
 
 /// How keys end that name Java code which decides who may do what.
 const PLUG_IN_KEYS: [&str; 7] = [
@@ -21,7 +21,12 @@ const PLUG_IN_KEYS: [&str; 7] = [
 ];
 
 pub(super) fn rights(survey: &Survey, found: &mut Findings) -> String {
-    let Survey { source, target, .. } = survey;
+    rights_at_source(&survey.source, found);
+    rights_here(&survey.target, found);
+    "the source's user may read what moves, and this cluster's may create the topics".to_owned()
+}
+
+fn rights_at_source(source: &Source, found: &mut Findings) {
     let mut there = |is_lacking: bool, operation: &str, (kind, name): (&str, &str)| {
         if is_lacking {
             let message = format!("the source's user lacks {operation} on {kind}s");
@@ -43,6 +48,11 @@ pub(super) fn rights(survey: &Survey, found: &mut Findings) -> String {
         );
         there(is_denied(&topic.settings), "DescribeConfigs", name);
     }
+    there(
+        source.hides_transactional_ids,
+        "Describe",
+        ("transactional-id", "*"),
+    );
     there(is_denied(&source.groups), "Describe", ("group", "*"));
     for group in source.groups.iter().flatten() {
         let name = ("group", group.name.as_str());
@@ -70,6 +80,9 @@ pub(super) fn rights(survey: &Survey, found: &mut Findings) -> String {
             &advice,
         );
     }
+}
+
+fn rights_here(target: &Target, found: &mut Findings) {
     let here = [
         (
             target.trials.values().any(|it| *it == Trial::Denied),
@@ -88,7 +101,6 @@ pub(super) fn rights(survey: &Survey, found: &mut Findings) -> String {
             .problem("this cluster's user lacks permissions", advice)
             .about(right);
     }
-    "the source's user may read what moves, and this cluster's may create the topics".to_owned()
 }
 
 pub(super) fn logins(survey: &Survey, found: &mut Findings) -> String {

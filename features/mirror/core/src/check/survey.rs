@@ -56,6 +56,8 @@ pub struct Source {
     pub rules: Seen<Rules>,
     /// Whether its brokers list their transactional ids. Those before Kafka 3.0 do not.
     pub transactional_ids: Seen<bool>,
+    /// It may have some that the client is not shown.
+    pub hides_transactional_ids: bool,
     /// How many delegation tokens the client is shown.
     pub tokens: usize,
 }

@@ -71,6 +71,7 @@ fn sound() -> Survey {
             users: Ok(BTreeSet::new()),
             rules: Ok(Rules::default()),
             transactional_ids: Ok(true),
+            hides_transactional_ids: false,
             tokens: 0,
         },
         target: Target {
