@@ -20,8 +20,6 @@ INVALID_TIMESTAMP, NOT_LEADER = 32, 6
 
 
 def lose_checkpoints(broker: Broker) -> None:
-    """After a start, so that the journal that is left has nothing of a partition."""
-    create_topic(broker.bootstrap, "later")
     broker.kill9()
     for name in CHECKPOINTS:
         (broker.data_dir / name).write_bytes(b"damaged")
@@ -41,7 +39,9 @@ def test_the_retry_of_a_record_that_only_the_bucket_has_is_not_stored_again(star
     batch = raw.record_batch(b"once", (7, 0, 0))
     assert result_of(broker, batch) == (0, 1)
     wait_edge(broker, "t", LOCAL_START, 2)
+    # The journal that is left has one life, in which nothing was written to a partition.
     broker.restart()
+    create_topic(broker.bootstrap, "later")
     lose_checkpoints(broker)
     for _life in range(2):
         broker.start()
