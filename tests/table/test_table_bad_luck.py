@@ -124,6 +124,17 @@ def test_a_drill_and_a_restore_leave_the_table_alone(
     assert_values(other, range(200))
 
 
+def test_the_table_of_a_restored_topic_does_not_miss_the_gap_in_its_offsets(new_lake: NewLake, tmp_path: Path) -> None:
+    lake, other = new_lake(), new_lake({"chronik.table.url": str(tmp_path / "other")})
+    lake.create("t")
+    lake.write("t", numbered(0, 10))
+    lake.run("backup", "create", tmp_path / "backup")
+    other.run("backup", "restore", tmp_path / "backup")
+    other.settle("t")
+    status = other.commit("t", numbered(10, 10))
+    assert (status["offsets"], status["missed_offsets"], status["rows"]) == ([1_000_000_020], 0, 20)
+
+
 @pytest.mark.parametrize(("verb", "numbers"), [("continue", range(30)), ("drop", range(10, 30))])
 def test_a_table_outlives_its_topic_and_stops_at_a_new_one(lake: Lake, verb: str, numbers: range) -> None:
     lake.create("t")

@@ -8,6 +8,7 @@
 //! The leader writes that batch right before the first new record. Until then the log ends where it did, and a consumer
 //! within the gap waits.
 
+use crate::batch::{BatchHeader, BatchSpec};
 use crate::codec::own;
 use crate::{Form, Offset, fields};
 
@@ -40,6 +41,21 @@ impl Gap {
             is_written: false,
         }
     }
+}
+
+/// That of a gap's batch. Its delete horizon lies in 1970, which tells it from the empty batches that compaction leaves.
+#[must_use]
+pub fn batch_spec() -> BatchSpec {
+    BatchSpec {
+        delete_horizon_ms: Some(0),
+        ..BatchSpec::default()
+    }
+}
+
+/// Whether no record has ever had the offsets of this batch.
+#[must_use]
+pub fn is_gap(header: &BatchHeader) -> bool {
+    header.record_count() == 0 && header.delete_horizon_ms() == Some(0)
 }
 
 /// What is left of `count` offsets from `from` on without these gaps. A gap that is longer than the rest is not among them.

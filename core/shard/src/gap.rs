@@ -3,8 +3,8 @@
 use chronik_controller::{ControllerRequest, TierRequest, TopicImage};
 use chronik_messages::{Asker, Message, QuorumInput};
 use chronik_model::Offset;
-use chronik_model::batch::{BatchBuilder, BatchHeader, BatchSpec};
-use chronik_model::gap::Gap;
+use chronik_model::batch::{BatchBuilder, BatchHeader};
+use chronik_model::gap::{self, Gap};
 use chronik_storage::LogSlot;
 use chronik_storage::store::LogAppend;
 
@@ -49,7 +49,7 @@ impl Replicas {
             if lacking <= 0 {
                 return;
             }
-            let mut builder = BatchBuilder::new(BatchSpec::default());
+            let mut builder = BatchBuilder::new(gap::batch_spec());
             let extended = builder.extend_to(Offset(lacking.min(BATCH_OFFSETS) - 1));
             let batch = extended.and_then(|()| builder.finish());
             let batch = batch.expect("the offsets fit into one batch");

@@ -9,6 +9,7 @@ use chronik_client::{
 };
 use chronik_model::batch::{BatchView, RecordView, batches, each_record};
 use chronik_model::compression::{DecompressLimits, Decompressor};
+use chronik_model::gap::is_gap;
 use chronik_model::table::Growth;
 use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName};
 use chronik_table::{Offsets, Origin, Position, Progress, TableError, TableResult, Tombstones};
@@ -358,8 +359,9 @@ impl<'a> Source<'a> {
             if number == 0 {
                 self.check_continues(index, position, within(&batch, 0).epoch)?;
             }
+            let header = batch.header();
             let is_skipped =
-                Aborted::covers(&mut aborted, batch.header()) || batch.header().is_control();
+                Aborted::covers(&mut aborted, header) || header.is_control() || is_gap(header);
             let read = self.read_batch(
                 index,
                 (&batch, is_skipped),
