@@ -303,6 +303,12 @@ MEANT: tuple[Difference, ...] = (
                 "While a member waits for its first partitions, the response names a heartbeat interval of 100 ms.",
                 "It gets its first records sooner.",
             ),
+            Row(
+                Subject.SHARES,
+                "ShareGroupHeartbeat",
+                "A member needs Read on its topics to join. Kafka asks for that only in a fetch.",
+                "A join gives the group a start offset, which retention and `group redrive` go by.",
+            ),
         ),
         (
             r"StreamsGroupHeartbeat v\d, a group that is not there: errorCode$",

@@ -359,12 +359,18 @@ DECIDED = re.compile(r"(?i)(errorCode|operations|^connection|name|^topic|groupId
 DETAILS = {"records", "configs", "nodes", "currentVoters", "abortedTransactions", "activeProducers"}
 
 
+# These users may describe a topic, and not read it.
+STRICTER = r"^topic-(write|delete|alter|describe)-(literal|prefixed|wildcard): ShareGroupHeartbeat v1, : errorCode$"
+
+
 def compare_matrix(kafka: Answers, chronik: Answers) -> Iterator[Line]:
-    """What differs and is not meant. A refusal that only one of them makes is never meant."""
+    """What differs and is not meant. Of the refusals that only one of them makes, only `STRICTER` is."""
     assert kafka.keys() == chronik.keys()
     for question, answer in kafka.items():
         for difference in differences(answer, chronik[question]):
             line = Line(question, *difference)
+            if re.search(STRICTER, line.place) and line.kafka.startswith("0 "):
+                continue
             is_refusal = any(said.partition(" ")[0] in map(str, REFUSALS) for said in (line.kafka, line.chronik))
             if is_refusal or not (line.is_meant() or any(re.search(pattern, line.place) for pattern in MEANT)):
                 yield line

@@ -11,8 +11,11 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.slow]
 
 # What `spark-submit` would pass.
 OPENS = [
-    f"--add-opens=java.base/{it}=ALL-UNNAMED"
-    for it in ("sun.nio.ch", "java.nio", "java.lang.invoke", "sun.util.calendar")
+    *(
+        f"--add-opens=java.base/{it}=ALL-UNNAMED"
+        for it in ("sun.nio.ch", "java.nio", "java.lang.invoke", "sun.util.calendar")
+    ),
+    "--sun-misc-unsafe-memory-access=allow",
 ]
 
 

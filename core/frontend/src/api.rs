@@ -412,7 +412,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::ListConfigResources, 0, 1, any_node, list_config_resources::handle, &[DescribeConfigs.on(Cluster)]),
     row(ApiKey::DescribeTopicPartitions, 0, 0, any_node, describe_topic_partitions::handle, &[Describe.on(Topic)]),
     row(ApiKey::ShareGroupHeartbeat, 1, 1, group_coordinator, share_group_heartbeat::handle,
-        &[Read.on(Group), Read.on(Topic)]),
+        &[Read.on(Group), Describe.on(Topic), Read.on(Topic)]),
     row(ApiKey::ShareGroupDescribe, 1, 1, owners::<wire::ShareGroupDescribeResponse>, share_group_describe::handle,
         &[Describe.on(Group), Describe.on(Topic)]),
     woven(ApiKey::ShareFetch, 1, 2, any_node, Way::Share, &[Read.on(Group), Read.on(Topic)]),

@@ -9,7 +9,7 @@ use chronik_coordinator::{
     ShareHeartbeat, TopicAssignment,
 };
 use chronik_messages::{Asker, Permissions, ShardId, ShardRequest, Ticket};
-use chronik_model::rights::Operation::Read;
+use chronik_model::rights::Operation::{Describe, Read};
 use chronik_model::{ErrorCode, TopicPartition};
 use chronik_protocol::messages::share_group_heartbeat_response::{Assignment, TopicPartitions};
 use chronik_protocol::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, uuid};
@@ -100,7 +100,10 @@ fn check(context: &Context<'_>, body: &ShareGroupHeartbeatRequest) -> Result<(),
     }
     // Kafka asks only for Describe. Here a join gives the group a start, which retention and a redrive go by.
     let mut topics = body.subscribed_topic_names.iter().flatten();
-    topics.try_for_each(|name| context.require(Read, Resource::topic(name)))
+    topics.try_for_each(|name| {
+        context.require(Describe, Resource::topic(name))?;
+        context.require(Read, Resource::topic(name))
+    })
 }
 
 fn response(answer: Answer) -> ShareGroupHeartbeatResponse {
