@@ -6,7 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
 
-use chronik_model::{Offset, mutant};
+use chronik_model::{IntoBTree, Offset, mutant};
+use rustc_hash::FxHashMap;
 
 use super::parked::Parked;
 use super::ranges::{Ranges, State};
@@ -17,6 +18,8 @@ pub type KeyHash = NonZeroU64;
 
 /// About what one record takes in the trees.
 pub(super) const RECORD_BYTES: usize = 64;
+/// The table of keys keeps room for so many, however few it has.
+const SPARE_KEYS: usize = 4_096;
 
 /// The keys of the unfinished records of one share-partition.
 #[derive(Debug, Default)]
@@ -25,10 +28,52 @@ pub(super) struct Order {
     pub(super) unread: Option<Offset>,
     keys: BTreeMap<Offset, KeyHash>,
     /// The same by key.
-    by_key: BTreeSet<(KeyHash, Offset)>,
+    by_key: Lines,
     busy: BTreeSet<(KeyHash, Offset)>,
     /// Those that are busy until a change is confirmed, by that change.
     finishing: VecDeque<(u64, KeyHash, Offset)>,
+}
+
+/// The offsets of each key. Most keys have one, and a million of those in a back-off must not slow the others down.
+#[derive(Debug, Default)]
+struct Lines {
+    firsts: FxHashMap<KeyHash, Offset>,
+    later: BTreeSet<(KeyHash, Offset)>,
+}
+
+impl Lines {
+    fn first(&self, key: KeyHash) -> Option<Offset> {
+        self.firsts.get(&key).copied()
+    }
+
+    fn of(&self, key: KeyHash) -> impl Iterator<Item = Offset> {
+        self.first(key)
+            .into_iter()
+            .chain(offsets_of(&self.later, key))
+    }
+
+    fn insert(&mut self, key: KeyHash, offset: Offset) {
+        let first = self.firsts.entry(key).or_insert(offset);
+        if *first != offset {
+            self.later.insert((key, offset.max(*first)));
+            *first = offset.min(*first);
+        }
+    }
+
+    fn remove(&mut self, key: KeyHash, offset: Offset) {
+        let second = offsets_of(&self.later, key).next();
+        match second {
+            _ if self.first(key) != Some(offset) => _ = self.later.remove(&(key, offset)),
+            Some(second) => {
+                self.later.remove(&(key, second));
+                self.firsts.insert(key, second);
+            }
+            None => _ = self.firsts.remove(&key),
+        }
+        if self.firsts.capacity() > 4 * self.firsts.len() + SPARE_KEYS {
+            self.firsts.shrink_to_fit();
+        }
+    }
 }
 
 impl Order {
@@ -70,7 +115,7 @@ impl Order {
     /// Takes the key of a record that is in flight or spilled.
     pub(super) fn join(&mut self, offset: Offset, key: KeyHash, ranges: &mut Ranges) {
         if self.keys.insert(offset, key).is_none() {
-            self.by_key.insert((key, offset));
+            self.by_key.insert(key, offset);
             let kind = ranges.kind_at(offset).unwrap_or(RangeState::Delayed);
             self.see_state(key, offset, kind, ranges);
         }
@@ -78,7 +123,7 @@ impl Order {
 
     /// Whether a key has at least so many records.
     pub(super) fn has(&self, key: KeyHash, count: usize) -> bool {
-        offsets_of(&self.by_key, key).take(count).count() == count
+        self.by_key.of(key).take(count).count() == count
     }
 
     /// The first record of the key of this one.
@@ -111,12 +156,15 @@ impl Order {
 
     /// The `most` keys that have the most records behind their first.
     pub(super) fn blocking(&self, most: usize, parked: &Parked) -> Vec<BlockingKey> {
-        let (mut records, mut keys) = (self.by_key.iter().copied().peekable(), Vec::new());
-        while let Some((key, first)) = records.next() {
-            let known = std::iter::from_fn(|| records.next_if(|it| it.0 == key)).count();
+        let crowded = self.by_key.later.iter().map(|it| it.0).chain(parked.keys());
+        let blocking = |key| {
+            let known = offsets_of(&self.by_key.later, key).count();
             let behind = parked.records_of(key).saturating_add(known as u64);
-            keys.extend((behind > 0).then_some(BlockingKey { first, behind }));
-        }
+            let first = self.first_of(key).filter(|_| behind > 0)?;
+            Some(BlockingKey { first, behind })
+        };
+        let crowded: BTreeSet<KeyHash> = crowded.into_btree();
+        let mut keys = Vec::from_iter(crowded.into_iter().filter_map(blocking));
         keys.sort_unstable_by_key(|it| (std::cmp::Reverse(it.behind), it.first));
         keys.truncate(most);
         keys
@@ -138,7 +186,7 @@ impl Order {
     fn see_finish(&mut self, key: KeyHash, offset: Offset, change: u64, ranges: &mut Ranges) {
         let had_turn = self.first_of(key) == Some(offset) || self.busy.contains(&(key, offset));
         self.keys.remove(&offset);
-        self.by_key.remove(&(key, offset));
+        self.by_key.remove(key, offset);
         if had_turn && !mutant!(KeyGoesOnBeforeConfirm) {
             self.busy.insert((key, offset));
             self.finishing.push_back((change, key, offset));
@@ -151,15 +199,17 @@ impl Order {
     /// Only the first record of a key is ever available, so a new first one has to block no more than the second.
     fn pass_on(&self, key: KeyHash, ranges: &mut Ranges) {
         let is_free = offsets_of(&self.busy, key).next().is_none();
-        for (offset, may_go) in
-            offsets_of(&self.by_key, key).zip([is_free, mutant!(BlockedRecordLent)])
+        for (offset, may_go) in self
+            .by_key
+            .of(key)
+            .zip([is_free, mutant!(BlockedRecordLent)])
         {
             set_available(ranges, offset, may_go);
         }
     }
 
     fn first_of(&self, key: KeyHash) -> Option<Offset> {
-        offsets_of(&self.by_key, key).next()
+        self.by_key.first(key)
     }
 }
 

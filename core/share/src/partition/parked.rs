@@ -69,6 +69,10 @@ impl Parked {
         goals.chain(self.first()).fold(end, Offset::min)
     }
 
+    pub(super) fn keys(&self) -> impl Iterator<Item = KeyHash> {
+        self.keys.keys().copied()
+    }
+
     /// How many records of a key are parked.
     pub(super) fn records_of(&self, key: KeyHash) -> u64 {
         self.keys.get(&key).map_or(0, ParkedKey::records)
