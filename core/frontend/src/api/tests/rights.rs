@@ -126,10 +126,11 @@ const CHECKED: &[(ApiKey, &str)] = &[
         ApiKey::ElectLeaders,
         "-ClusterAction Cluster, +Alter Cluster",
     ),
+    // Kafka checks only Describe. Here a join gives the group a start.
+    (ApiKey::ShareGroupHeartbeat, "+Describe Topic, +Read Topic"),
     // The topics of a transaction, of members and of their subscriptions are shown to those who may see them.
     (ApiKey::DescribeTransactions, "+Describe Topic"),
     (ApiKey::StreamsGroupDescribe, "+Describe Topic"),
-    (ApiKey::ShareGroupHeartbeat, "+Describe Topic"),
     (ApiKey::ShareGroupDescribe, "+Describe Topic"),
     (ApiKey::ConsumerGroupHeartbeat, "+Describe Topic"),
     (
