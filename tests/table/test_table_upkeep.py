@@ -117,7 +117,9 @@ def test_spark_changes_the_table_between_our_commits(lake: Lake, spark: Spark, m
         assert is_right(len(lake.table("t").snapshots()))
 
     spark.sql(f"ALTER TABLE {table} RENAME COLUMN value TO body")
-    lake.commit("t", [{"key": "k", "value": "renamed"}])
+    lake.write("t", [{"key": "k", "value": "renamed"}])
+    lake.follow(lake.wait_trouble("t", "stopped", "the field value is in the column body"), "accept")
+    lake.settle("t")
     assert lake.values("t")[-1] == {"body": b"renamed", "note": None}
     spark.sql(f"ALTER TABLE {table} SET TBLPROPERTIES ('format-version'='3')")
     lake.wait_trouble("t", "stopped", "format version 3")
