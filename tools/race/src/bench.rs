@@ -14,8 +14,6 @@ pub(crate) struct Bench {
     pub(crate) program: PathBuf,
     /// Addresses with commas between them.
     pub(crate) servers: String,
-    /// Arguments in their place for the native driver, the only one with TLS.
-    pub(crate) over_tls: Option<String>,
     /// Where it runs.
     pub(crate) folder: PathBuf,
 }
@@ -65,14 +63,7 @@ impl Bench {
         } else {
             "--warmup 0"
         };
-        let over_tls = self
-            .over_tls
-            .as_ref()
-            .filter(|_| args.contains("--driver native"));
-        let (servers, json) = (
-            over_tls.unwrap_or(&self.servers),
-            format!("bench-{topic}.json"),
-        );
+        let (servers, json) = (&self.servers, format!("bench-{topic}.json"));
         let line = format!(
             "-b {servers} --topic {topic} --timeout {TIMEOUT} {warm_up} --json {json} {args}"
         );
@@ -134,7 +125,7 @@ fn figures(text: &str) -> Option<BenchResult> {
 }
 
 /// Share of an offered rate at which latencies are those of that rate; a last answer that is late takes some of it.
-const KEPT_RATE: f64 = 0.9;
+pub(crate) const KEPT_RATE: f64 = 0.9;
 pub(crate) const RUN_DEADLINE: Duration = Duration::from_secs(180);
 /// Less than the deadline of a run, so that the load generator can say what it waits for.
 const TIMEOUT: &str = "150s";

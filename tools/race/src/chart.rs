@@ -17,7 +17,7 @@ const LONGEST_BAR: f64 = 210.0;
 /// Names and fills in the order of [`Row::medians`]. Blue and grey stay apart for colour-blind readers.
 const BARS: [(&str, &str); 2] = [("Chronik", "#1f7fc4"), ("Kafka's default", "#8c959f")];
 
-const TITLE: &str = "Chronik beside Apache Kafka";
+const TITLE: &str = "Chronik beside Apache Kafka, on three nodes with Java's client";
 const STYLE: &str = "\
 text { font: 13px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
 .title { font-size: 17px; font-weight: 600 }

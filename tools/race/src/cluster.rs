@@ -115,6 +115,11 @@ impl<'a> Cluster<'a> {
         self.layout.programs
     }
 
+    /// The folder of the race.
+    pub(crate) const fn race(&self) -> &'a Path {
+        self.layout.race
+    }
+
     pub(crate) fn network(&self) -> Result<&'a Network, String> {
         let missing = || "network namespaces take root, unshare and ip".to_owned();
         self.layout.network.ok_or_else(missing)
@@ -154,11 +159,9 @@ impl<'a> Cluster<'a> {
             .iter()
             .map(|it| it.address.clients.to_string())
             .collect();
-        let tls = self.nodes[0].address.tls;
         Bench {
             program: self.layout.programs.bench.clone(),
             servers: all.join(","),
-            over_tls: tls.map(|it| format!("{it} --command-config client.properties")),
             folder: self.folder.clone(),
         }
     }
@@ -215,7 +218,7 @@ impl<'a> Cluster<'a> {
         // The nodes of the reference tell each other nothing but batches.
         let told = match self.layout.product {
             Product::Reference => &self.nodes,
-            Product::Chronik | Product::Kafka => &self.nodes[..1],
+            Product::Chronik | Product::Before | Product::Kafka => &self.nodes[..1],
         };
         for node in told {
             let created = Connection::open(node.address.clients)

@@ -3,7 +3,7 @@
 use serde::Deserialize;
 
 use crate::figures::Figures;
-use crate::names::{Metric, Product, Subject};
+use crate::names::{Metric, Product, Race, Subject};
 use crate::plan::Plan;
 use crate::stats::Spread;
 
@@ -38,9 +38,9 @@ pub(crate) enum Verdict {
     Unmeasured,
 }
 
-/// All goals of so many nodes.
-pub(crate) fn all(nodes: u16) -> Vec<Goal> {
-    let (plan, mut goals) = (Plan::of(nodes), Vec::new());
+/// All goals of a race.
+pub(crate) fn all(race: Race) -> Vec<Goal> {
+    let (plan, mut goals) = (Plan::of(race), Vec::new());
     let mut add = |workload: &str, metric, of, bound, limit| {
         goals.push(Goal {
             workload: workload.to_owned(),
@@ -58,7 +58,10 @@ pub(crate) fn all(nodes: u16) -> Vec<Goal> {
         }
     }
     let compared = plan.lives.iter().filter_map(|it| it.of(Product::Reference));
-    for it in compared.filter(|_| nodes == 1).flat_map(|it| it.workloads) {
+    for it in compared
+        .filter(|_| race == Race::One)
+        .flat_map(|it| it.workloads)
+    {
         add(
             &it.id,
             Metric::RecordsPerS,
@@ -101,14 +104,14 @@ impl Goal {
 
 #[cfg(test)]
 mod tests {
-    use super::{Figures, Metric, Plan, Subject, Verdict, all};
+    use super::{Figures, Metric, Plan, Race, Subject, Verdict, all};
     use crate::figures::Sample;
     use crate::figures::tests::sample;
     use crate::names::System;
 
     fn verdict(measured: &[Sample], of: Subject) -> Verdict {
         let wanted = (&measured[0].workload, measured[0].metric, of);
-        let goal = all(1)
+        let goal = all(Race::One)
             .into_iter()
             .find(|it| (&it.workload, it.metric, it.of) == wanted);
         goal.unwrap().verdict(&Figures::of(measured))
@@ -138,12 +141,12 @@ mod tests {
 
     #[test]
     fn goals_are_of_workloads_that_there_are() {
-        for nodes in [1, 3] {
-            for id in all(nodes).into_iter().map(|goal| goal.workload) {
+        for race in [Race::One, Race::Three, Race::Day] {
+            for id in all(race).into_iter().map(|goal| goal.workload) {
                 let is_besides =
                     ["start", "all loads"].contains(&&*id) || id.starts_with("memory in ");
                 assert!(
-                    is_besides || Plan::of(nodes).workloads().any(|it| it.id == id),
+                    is_besides || Plan::of(race).workloads().any(|it| it.id == id),
                     "{id}"
                 );
             }

@@ -1,6 +1,6 @@
 //! `chronik-race`: Chronik beside Apache Kafka on this machine, in one run, under the same load.
 //!
-//! Servers take turns on the same disk, each alone and with a new data directory. Ratios are taken within a turn.
+//! Servers take turns on the same disk, each with a new data directory. Ratios are taken within a turn.
 //! `plan.toml` says what runs and what it has to reach, and docs/reference/benchmarks.md has the results.
 #![expect(
     clippy::print_stdout,
@@ -47,6 +47,7 @@ use std::time::Instant;
 
 use clap::Parser;
 
+use names::Race;
 use options::Options;
 use report::Report;
 
@@ -115,27 +116,29 @@ fn run(options: &Options) -> Result<(), String> {
 /// Writes a table of the page, the file beside it, and the README's figures. A part of a race replaces only its own workloads.
 fn publish(report: Report, is_from_file: bool) -> Result<(), String> {
     let (page, file) = (root().join(PAGE), root().join(FIGURES));
-    let mut all = report::read_all(&file)?;
-    let known = all.iter_mut().find(|it| it.nodes == report.nodes);
-    let known = known.ok_or_else(|| format!("{FIGURES} has no race of so many nodes"))?;
-    if report.whole {
-        *known = report;
-    } else if is_from_file && report.nodes == 1 {
+    let (mut all, report) = (report::read_all(&file)?, report.for_manual()?);
+    match all.iter_mut().find(|it| it.race == report.race) {
+        None => all.push(report),
+        Some(known) if report.whole => *known = report,
         // The file does not say whether the run had the full length, which the table of one node requires.
-        return Err("a part of a race goes on the page as it is run, not from a file".to_owned());
-    } else {
-        known.renew(report)?;
+        Some(_) if is_from_file && report.race == Race::One => {
+            return Err(
+                "a part of a race goes on the page as it is run, not from a file".to_owned(),
+            );
+        }
+        Some(known) => known.renew(report)?,
     }
-    known.samples.clear();
-    write(&page, &page::put_in(&read(&page)?, known)?)?;
+    let text = (all.iter()).try_fold(read(&page)?, |text, it| page::put_in(&text, it))?;
+    write(&page, &text)?;
     report::write_all(&file, &all)?;
     readme::publish(&all)
 }
 
-/// The root of the checkout.
+/// The root of the checkout that cargo runs this program in, or else of the one that it was built in.
 fn root() -> PathBuf {
-    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
-    own.ancestors().nth(2).unwrap_or(own).to_owned()
+    let own = std::env::var_os("CARGO_MANIFEST_DIR");
+    let own = own.map_or_else(|| env!("CARGO_MANIFEST_DIR").into(), PathBuf::from);
+    own.ancestors().nth(2).unwrap_or(&own).to_owned()
 }
 
 /// Names the file that an error is about.

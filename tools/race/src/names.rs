@@ -36,6 +36,8 @@ named! {
         Kafka = "kafka", "Kafka";
         /// `chronik-reference`, which syncs.
         Reference = "reference", "reference";
+        /// The `chronik-server` of `--before`, with its defaults. It runs whatever Chronik runs.
+        Before = "before", "Before";
     }
 }
 
@@ -47,10 +49,13 @@ named! {
         KafkaSync = "kafka-sync", "Kafka, syncing";
         Kafka = "kafka", "Kafka";
         Reference = "reference", "reference";
+        Before = "before", "Before";
         BothSyncing = "chronik / kafka-sync", "both syncing";
         Defaults = "chronik / kafka", "syncing / Kafka's default";
         BothLazy = "chronik-lazy / kafka", "lazy / Kafka's default";
         Share = "chronik / reference", "share of the reference";
+        Change = "chronik / before", "Chronik / Before";
+        ShareBefore = "before / reference", "Before / reference";
     }
 }
 
@@ -88,13 +93,47 @@ named! {
         /// In multiples of the time by which a slow disk delays a write.
         P50Writes = "p50_writes", "p50, writes";
         P99Writes = "p99_writes", "p99, writes";
+        /// What a replica gives to the disk or to the page cache, divided by the values of the records.
+        WrittenPerByte = "written_per_byte", "bytes written for each byte";
+        /// For a record that is produced, however many groups read it. In a replay, for one that is read.
+        CpuUs = "cpu_us", "server CPU for a record, us";
+        CallCpuUs = "call_cpu_us", "server CPU for a call, us";
+        /// Of the servers' CPU. It shows how far a JVM is from being warm.
+        CompilersPercent = "compilers_percent", "CPU of JIT compilers, %";
+        WakeUpsPerRecord = "wake_ups_per_record", "wake-ups for a record";
+        /// From when a record is due at its producer until a consumer has it.
+        ArrivalP50Ms = "arrival_p50_ms", "p50 to the consumer, ms";
+        ArrivalP99Ms = "arrival_p99_ms", "p99 to the consumer, ms";
+        Minutes = "minutes", "minutes";
+        FirstCpuUs = "first_cpu_us", "first minute: server CPU for a record, us";
+        LastCpuUs = "last_cpu_us", "last minute: server CPU for a record, us";
+        FirstP50Ms = "first_p50_ms", "first minute: p50 to the consumer, ms";
+        LastP50Ms = "last_p50_ms", "last minute: p50 to the consumer, ms";
+        FirstP99Ms = "first_p99_ms", "first minute: p99 to the consumer, ms";
+        LastP99Ms = "last_p99_ms", "last minute: p99 to the consumer, ms";
+        WorstP99Ms = "worst_p99_ms", "worst minute: p99 to the consumer, ms";
+        DiskMb = "disk_mb", "most on disk, MB";
+        DeletedSegments = "deleted_segments", "segments deleted";
     }
+}
+
+/// A plan of `plan.toml`, with a table of its own on the page.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Race {
+    #[default]
+    One,
+    Three,
+    /// Three nodes under producers with consumers.
+    Day,
 }
 
 /// The program that a system runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Product {
     Chronik,
+    /// An older Chronik.
+    Before,
     Reference,
     Kafka,
 }
@@ -107,12 +146,22 @@ pub(crate) fn value(found: &Found, metric: Metric) -> Option<f64> {
     found.iter().find(|it| it.0 == metric).map(|it| it.1)
 }
 
+impl Race {
+    pub(crate) const fn nodes(self) -> u16 {
+        match self {
+            Self::One => 1,
+            Self::Three | Self::Day => 3,
+        }
+    }
+}
+
 impl System {
     pub(crate) const fn product(self) -> Product {
         match self {
             Self::Chronik | Self::ChronikLazy => Product::Chronik,
             Self::Kafka | Self::KafkaSync => Product::Kafka,
             Self::Reference => Product::Reference,
+            Self::Before => Product::Before,
         }
     }
 
@@ -131,6 +180,9 @@ impl Subject {
             Self::KafkaSync => (System::KafkaSync, None),
             Self::Kafka => (System::Kafka, None),
             Self::Reference => (System::Reference, None),
+            Self::Before => (System::Before, None),
+            Self::Change => (System::Chronik, Some(System::Before)),
+            Self::ShareBefore => (System::Before, Some(System::Reference)),
             Self::BothSyncing => (System::Chronik, Some(System::KafkaSync)),
             Self::Defaults => (System::Chronik, Some(System::Kafka)),
             Self::BothLazy => (System::ChronikLazy, Some(System::Kafka)),
@@ -162,6 +214,7 @@ impl Product {
     pub(crate) const fn with_defaults(self) -> System {
         match self {
             Self::Chronik => System::Chronik,
+            Self::Before => System::Before,
             Self::Reference => System::Reference,
             Self::Kafka => System::Kafka,
         }

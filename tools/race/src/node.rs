@@ -29,6 +29,8 @@ const RING_FILES: u32 = 64;
 /// A system call with which every thread begins. `strace` stops a new thread at each of its calls, until one comes that
 /// is traced: without this, threads that never flush would be held up all the time.
 const THREAD_START: &str = "set_robust_list";
+/// In the folder of the race. All nodes have it, and clients trust it.
+pub(crate) const CERTIFICATE: &str = "certificate.pem";
 const FIRST_PORT: u16 = 20_000;
 const PORTS: u16 = 12_000;
 
@@ -96,7 +98,9 @@ impl Node {
         let (calls, files) = match self.product {
             Product::Kafka => ("fsync,fdatasync", Vec::new()),
             Product::Reference => ("pwrite64", vec!["journal".to_owned()]),
-            Product::Chronik => ("pwritev,fdatasync", (0..RING_FILES).map(ring).collect()),
+            Product::Chronik | Product::Before => {
+                ("pwritev,fdatasync", (0..RING_FILES).map(ring).collect())
+            }
         };
         let micros = delay.as_micros();
         let mut options = split(&format!(
@@ -119,30 +123,31 @@ impl Node {
         race: &Path,
         settings: &[(String, String)],
     ) -> Result<Vec<String>, String> {
-        let line = match self.product {
-            Product::Chronik if all.len() == 1 => self.standalone(programs)?,
-            Product::Chronik => self.chronik(programs, all)?,
+        let settings = [&self.tls_settings(race)?, settings].concat();
+        let server = match self.product {
+            Product::Chronik => &programs.server,
+            Product::Before => programs.before.as_ref().ok_or("--before is missing")?,
             Product::Reference => return Ok(self.reference(programs, all)),
-            Product::Kafka => return self.kafka(programs, all, race, settings),
+            Product::Kafka => return self.kafka(programs, all, race, &settings),
+        };
+        let line = match all {
+            [_] => self.standalone(server),
+            _ => self.chronik(server, all)?,
         };
         let variables = (settings.iter())
             .map(|(key, value)| format!("KAFKA_{}={value}", key.to_uppercase().replace('.', "_")));
         Ok([split("env"), variables.collect(), line].concat())
     }
 
-    fn standalone(&self, programs: &Programs) -> Result<Vec<String>, String> {
+    fn standalone(&self, server: &Path) -> Vec<String> {
         let (port, metrics) = (self.address.clients.port(), self.address.metrics.port());
-        let mut line = format!(
-            "--kafka-port {port} --metrics-port {metrics} --data-dir disk/data --log-level warn"
+        let line = format!(
+            "--kafka-port {port} --metrics-port {metrics} --data-dir disk/data --log-level warn standalone"
         );
-        if self.address.tls.is_some() {
-            write(&self.folder.join("server.properties"), &self.listeners("")?)?;
-            line += " --config server.properties";
-        }
-        Ok(command(&programs.server, &(line + " standalone")))
+        command(server, &line)
     }
 
-    fn chronik(&self, programs: &Programs, all: &[Address]) -> Result<Vec<String>, String> {
+    fn chronik(&self, server: &Path, all: &[Address]) -> Result<Vec<String>, String> {
         let lines = |it: &Address| {
             let Address {
                 clients,
@@ -165,7 +170,7 @@ impl Node {
              [advertise]\n{own}{peers}"
         );
         write(&self.folder.join("node.toml"), &text)?;
-        Ok(command(&programs.server, "start --config node.toml"))
+        Ok(command(server, "start --config node.toml"))
     }
 
     /// A broker and controller with Kafka's default timeouts. To format its directory is no part of a start. That takes
@@ -195,10 +200,12 @@ impl Node {
                 .map(|(key, value)| format!("{key}={value}\n")),
         )
         .concat();
+        // Of two lines with one key, the later counts.
+        let plain = format!("PLAINTEXT://{}", self.address.clients);
         let text = format!(
-            "process.roles=broker,controller\nnode.id={id}\ncontroller.listener.names=CONTROLLER\nlog.dirs={}\n{}{others}\n{settings}",
+            "process.roles=broker,controller\nnode.id={id}\ncontroller.listener.names=CONTROLLER\nlog.dirs={}\n\
+             listeners={plain},CONTROLLER://{quorum}\nadvertised.listeners={plain}\n{others}\n{settings}",
             data.display(),
-            self.listeners(&format!(",CONTROLLER://{quorum}"))?,
         );
         write(&self.folder.join("server.properties"), &text)?;
         let java = |line: &str| {
@@ -236,32 +243,41 @@ impl Node {
         )
     }
 
-    /// The properties of its listeners, alike for Kafka and Chronik. For TLS this makes an RSA key, which most servers
-    /// have, and `client.properties`.
-    fn listeners(&self, controller: &str) -> Result<String, String> {
-        let plain = format!("PLAINTEXT://{}", self.address.clients);
+    /// The keys of a second listener for clients, with TLS, if it has one. Kafka and Chronik use the same cipher.
+    fn tls_settings(&self, race: &Path) -> Result<Vec<(String, String)>, String> {
         let Some(tls) = self.address.tls else {
-            return Ok(format!(
-                "listeners={plain}{controller}\nadvertised.listeners={plain}\n"
-            ));
+            return Ok(Vec::new());
         };
-        let [key, certificate] = ["key.pem", "certificate.pem"].map(|it| self.folder.join(it));
+        let both = format!("PLAINTEXT://{},SSL://{tls}", self.address.clients);
+        let mut listeners = both.clone();
+        if self.product == Product::Kafka {
+            listeners += &format!(",CONTROLLER://{}", self.address.quorum);
+        }
+        let own = |key: &str| format!("listener.name.ssl.ssl.{key}");
+        Ok(vec![
+            ("listeners".to_owned(), listeners),
+            ("advertised.listeners".to_owned(), both),
+            (own("keystore.type"), "PEM".to_owned()),
+            (
+                own("keystore.location"),
+                keystore(race)?.display().to_string(),
+            ),
+            (own("cipher.suites"), "TLS_AES_128_GCM_SHA256".to_owned()),
+        ])
+    }
+}
+
+/// A file with an RSA key, which most servers have, and its certificate. It is made once in a race.
+fn keystore(race: &Path) -> Result<PathBuf, String> {
+    let (key, certificate) = (race.join("key.pem"), race.join(CERTIFICATE));
+    if !certificate.is_file() {
         run_on("openssl genrsa -out", &[&key])?;
         let request = "openssl req -x509 -subj /CN=race -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE -key";
         let text = run_on(request, &[&key])?;
-        write(&certificate, &text)?;
         write(&key, &(crate::read(&key)? + &text))?;
-        let client = "security.protocol=SSL\nssl.truststore.type=PEM\nssl.truststore.location=1/certificate.pem\n";
-        write(&self.folder.with_file_name("client.properties"), client)?;
-        Ok(format!(
-            "listeners={plain},SSL://{tls}{controller}\n\
-             advertised.listeners={plain},SSL://{tls}\n\
-             listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL\n\
-             ssl.keystore.type=PEM\n\
-             ssl.keystore.location=key.pem\n\
-             ssl.cipher.suites=TLS_AES_128_GCM_SHA256\n"
-        ))
+        write(&certificate, &text)?;
     }
+    Ok(key)
 }
 
 /// A port that nobody listens on, below those that the system gives to clients: one that dials a

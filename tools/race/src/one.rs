@@ -4,7 +4,7 @@ mod scenes;
 
 use crate::cluster::{Cluster, Layout};
 use crate::machine::calm_down;
-use crate::names::{Metric, Product, System, value};
+use crate::names::{Metric, Product, Race, System, value};
 use crate::plan::{Kind, Life, Plan, Workload};
 use crate::three::STEADY_LENGTHS;
 use crate::track::Track;
@@ -37,8 +37,8 @@ pub(crate) fn take_turns(track: &mut Track<'_>, life: &Life) {
         life.workloads.reverse();
     }
     for product in [Product::Chronik, Product::Kafka] {
-        if let Some(share) = life.of(product) {
-            track.live(product, &share, live);
+        if let Some(share) = life.of(product).filter(|_| track.options.has(product)) {
+            track.live(&[product], &share, |it| live(it, product, &share));
         }
     }
     track.turn += PAIRS * life.rounds.unwrap_or(1);
@@ -161,7 +161,7 @@ fn measure(
     calm_down(track.layout.race)?;
     track.filler.fill()?;
     stage.lengths = track.options.lengths();
-    if Plan::of(1).shows_p99(&workload.id) {
+    if Plan::of(Race::One).shows_p99(&workload.id) {
         stage.lengths.measure *= STEADY_LENGTHS;
     }
     match stage.measure(workload, system) {

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use clap::{Parser, value_parser};
 
+use crate::names::{Product, Race};
+
 const ROUNDS: usize = 5;
 /// Also the fewest that the table of one node takes.
 const MANUAL_ROUNDS: usize = 3;
@@ -16,7 +18,16 @@ const SECONDS: f64 = 1.2;
 pub(crate) struct Options {
     /// Nodes of each system: 1 or 3. Some faults of three nodes need root.
     #[arg(long, default_value_t = 1)]
-    pub(crate) nodes: u16,
+    nodes: u16,
+    /// Measure three nodes under Java's producers and consumer groups, with TLS and retention. --only takes U1 to U9.
+    #[arg(long, conflicts_with_all = ["nodes", "mirror", "tiered", "queues", "volumes"])]
+    pub(crate) day: bool,
+    /// With --day: the length of the load with retention, which has one round; 10 without it, and 0.2 with --quick.
+    #[arg(long, requires = "day")]
+    minutes: Option<f64>,
+    /// With --day: how long Kafka is warmed up; 120 without it, and 0 with --quick. The clients get the same, up to 25.
+    #[arg(long, requires = "day", value_name = "SECONDS")]
+    warm_up: Option<u16>,
     /// Measure a mirror beside MirrorMaker 2, and print a table.
     #[arg(long, conflicts_with_all = ["nodes", "only", "without_kafka", "json", "from", "write"])]
     pub(crate) mirror: bool,
@@ -40,7 +51,7 @@ pub(crate) struct Options {
     pub(crate) objects: u32,
     /// Measure share groups, and print tables. --only takes waiting, lateness, failover, order and backoff; plain, which is beside
     /// Kafka and RabbitMQ; and one and three, which are beside so many nodes of Kafka.
-    #[arg(long, group = "with_before", conflicts_with_all = ["nodes", "mirror", "tiered", "json", "from", "write"])]
+    #[arg(long, conflicts_with_all = ["nodes", "mirror", "tiered", "json", "from", "write"])]
     pub(crate) queues: bool,
     /// With --queues: divide the numbers of jobs by this, to try the rows from waiting to backoff.
     #[arg(long, requires = "queues", default_value_t = 1, value_parser = value_parser!(u32).range(1..=20))]
@@ -48,10 +59,10 @@ pub(crate) struct Options {
     /// Measure on volumes of 125 MB/s and 3,000 operations/s, and print a table. It needs root, and 8 GB of memory. --only takes
     /// large, large-one, small-one, alone, alone-one, copy, busy, busy-one, reader, reader-one, sizing-5, sizing-25 and sizing-80.
     /// On the machine's own disk it has local-background, local-compaction, local-creation, local-costs, local-rounds and local-kills.
-    #[arg(long, group = "with_before", conflicts_with_all = ["nodes", "mirror", "tiered", "queues", "json", "from", "write"])]
+    #[arg(long, conflicts_with_all = ["nodes", "mirror", "tiered", "queues", "json", "from", "write"])]
     pub(crate) volumes: bool,
-    /// With --volumes, or the row plain of --queues: a second chronik-server, which takes turns with the first.
-    #[arg(long, requires = "with_before", value_name = "PROGRAM")]
+    /// With --nodes 3, --day, --volumes, or the row plain of --queues: a second chronik-server, which takes turns with the first.
+    #[arg(long, value_name = "PROGRAM")]
     pub(crate) before: Option<PathBuf>,
     /// Keep a volume mounted there until the input ends.
     #[arg(long, hide = true, value_name = "DIR")]
@@ -65,16 +76,16 @@ pub(crate) struct Options {
     /// Only the workloads and systems that the manual shows. Loads have all their rounds after one warm-up.
     #[arg(long, conflicts_with_all = ["only", "mirror", "tiered", "queues", "from"])]
     manual: bool,
-    /// Only Chronik and the reference.
+    /// Leave Kafka out.
     #[arg(long, conflicts_with = "write")]
     pub(crate) without_kafka: bool,
     /// Take the programs from there, and build nothing.
     #[arg(long, value_name = "DIR")]
     pub(crate) binaries: Option<PathBuf>,
-    /// How often everything is measured; 5 without it, 3 with --manual, and 1 on volumes.
+    /// How often everything is measured; 5 without it, 3 with --manual or --day, and 1 on volumes.
     #[arg(long)]
     pub(crate) rounds: Option<usize>,
-    /// Length of a measurement; 1.2 without it, 2 for three nodes, and 8 on volumes. Four times that where the page shows a p99.
+    /// Length of a measurement; 1.2 without it, 2 for three nodes, 5 with --day, and 8 on volumes. Four times that where the page shows a p99.
     /// For the jobs of --queues it is 10, and 3 with --quick.
     #[arg(long)]
     pub(crate) seconds: Option<f64>,
@@ -118,12 +129,50 @@ impl Options {
         if ![1, 3].contains(&self.nodes) {
             return Err("--nodes is 1 or 3".to_owned());
         }
+        if self.before.is_some() && self.race() == Race::One && !self.queues && !self.volumes {
+            return Err("--before is for --nodes 3, --day, --queues and --volumes".to_owned());
+        }
+        if self
+            .minutes
+            .is_some_and(|it| !(0.1..=1_440.0).contains(&it))
+        {
+            return Err("--minutes is from 0.1 to 1440".to_owned());
+        }
         if self.write && self.from.is_none() && !self.is_long_enough(self.rounds()) {
             return Err(format!(
                 "--write is for at least {MANUAL_ROUNDS} rounds at full length"
             ));
         }
         Ok(())
+    }
+
+    pub(crate) const fn race(&self) -> Race {
+        match (self.day, self.nodes) {
+            (true, _) => Race::Day,
+            (false, 1) => Race::One,
+            (false, _) => Race::Three,
+        }
+    }
+
+    /// Whether a product takes part.
+    pub(crate) const fn has(&self, product: Product) -> bool {
+        match product {
+            Product::Chronik | Product::Reference => true,
+            Product::Before => self.before.is_some(),
+            Product::Kafka => !self.without_kafka,
+        }
+    }
+
+    /// Of the load with retention.
+    pub(crate) fn lasting(&self) -> Duration {
+        let default = if self.quick { 0.2 } else { 10.0 };
+        Duration::from_secs_f64(self.minutes.unwrap_or(default) * 60.0)
+    }
+
+    /// Of Kafka with `--day`.
+    pub(crate) fn warm_up(&self) -> Duration {
+        let default = if self.quick { 0 } else { 120 };
+        Duration::from_secs(self.warm_up.unwrap_or(default).into())
     }
 
     /// Fails if `--only` names another row than these.
@@ -149,7 +198,7 @@ impl Options {
     pub(crate) fn rounds(&self) -> usize {
         let default = if self.quick || self.volumes {
             1
-        } else if self.is_for_manual() {
+        } else if self.is_for_manual() || self.day {
             MANUAL_ROUNDS
         } else {
             ROUNDS
@@ -160,6 +209,9 @@ impl Options {
     pub(crate) fn seconds(&self) -> f64 {
         let default = if self.quick || self.nodes > 1 {
             2.0
+        } else if self.day {
+            // Consumers commit once in this time.
+            5.0
         } else if self.volumes {
             8.0
         } else {
@@ -175,7 +227,8 @@ impl Options {
 
     /// Three nodes go on the page at any length.
     fn is_long_enough(&self, rounds: usize) -> bool {
-        self.nodes > 1 || (!self.quick && rounds >= MANUAL_ROUNDS && self.seconds() >= SECONDS)
+        self.race() != Race::One
+            || (!self.quick && rounds >= MANUAL_ROUNDS && self.seconds() >= SECONDS)
     }
 
     pub(crate) fn lengths(&self) -> Lengths {
@@ -220,6 +273,10 @@ mod tests {
         check(&["--queues", "--before", "old"], true);
         check(&["--volumes", "--before", "old"], true);
         check(&["--before", "old"], false);
+        check(&["--nodes", "3", "--before", "old"], true);
+        check(&["--day", "--before", "old", "--minutes", "3"], true);
+        check(&["--day", "--minutes", "0"], false);
+        check(&["--minutes", "3"], false);
     }
 
     #[test]

@@ -1,25 +1,23 @@
-//! The two tables of docs/reference/benchmarks.md: a choice of figures, and the runs that they come from.
+//! The generated tables of docs/reference/benchmarks.md: a choice of figures, and the runs that they come from.
 
 use std::fmt::Write as _;
 
-use crate::names::Subject;
+use crate::names::{Race, Subject};
 use crate::numbers::spread;
 use crate::plan::{PageRow, Plan};
 use crate::report::Report;
-
-const COLUMNS: [Subject; 3] = [Subject::Chronik, Subject::Kafka, Subject::KafkaSync];
 
 /// The page with the table of this report between its markers.
 ///
 /// # Errors
 /// The page lacks a marker.
 pub(crate) fn put_in(page: &str, report: &Report) -> Result<String, String> {
-    let name = if report.nodes == 1 {
-        "race"
-    } else {
-        "race-of-three"
+    let name = match report.race {
+        Race::One => "race",
+        Race::Three => "race-of-three",
+        Race::Day => "race-of-a-day",
     };
-    replace(page, name, &render(report, &Plan::of(report.nodes).page))
+    replace(page, name, &render(report, &Plan::of(report.race).page))
 }
 
 /// The page with this section between the markers of this name.
@@ -35,14 +33,19 @@ pub(crate) fn replace(page: &str, name: &str, section: &str) -> Result<String, S
 }
 
 fn render(report: &Report, rows: &[PageRow]) -> String {
-    let titles = COLUMNS.map(Subject::title).join(" | ");
-    let mut out = format!("| Name | Workload | Figure | {titles} |\n");
-    out += "| --- | --- | --- | ---: | ---: | ---: |\n";
+    let mut columns = vec![Subject::Chronik, Subject::Kafka];
+    columns.extend((report.race != Race::Day).then_some(Subject::KafkaSync));
+    let line = |cell: &dyn Fn(Subject) -> String| {
+        Vec::from_iter(columns.iter().copied().map(cell)).join(" | ")
+    };
+    let (titles, rules) = (line(&|it| it.title().into()), line(&|_| "---:".into()));
+    let mut out =
+        format!("| Name | Workload | Figure | {titles} |\n| --- | --- | --- | {rules} |\n");
     for (id, words, metrics) in rows {
         let mut named = format!("`{id}` | {words}");
         for &metric in metrics {
-            let cells = COLUMNS.map(|of| spread(report.figures.find(id, of, metric)));
-            let (figure, cells) = (metric.title(), cells.join(" | "));
+            let cells = line(&|of| spread(report.figures.find(id, of, metric)));
+            let figure = metric.title();
             let _infallible = writeln!(out, "| {named} | {figure} | {cells} |");
             named = " | ".to_owned();
         }
@@ -85,7 +88,7 @@ fn problems(report: &Report, rows: &[PageRow]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Plan, Report, Subject, put_in, render};
+    use super::{Plan, Race, Report, Subject, put_in, render};
     use crate::names::Metric;
     use crate::report::{self, tests::report};
     use crate::{FIGURES, PAGE, read, root};
@@ -94,14 +97,17 @@ mod tests {
     fn the_page_shows_the_figures_of_its_file() {
         let page = read(&root().join(PAGE)).unwrap();
         let reports = report::read_all(&root().join(FIGURES)).unwrap();
+        let races = Vec::from_iter(reports.iter().map(|it| it.race));
+        let has_day = page.contains("| `U1 ");
+        let expected = [Race::One, Race::Three].into_iter();
         assert_eq!(
-            reports.iter().map(|it| it.nodes).collect::<Vec<_>>(),
-            [1, 3]
+            races,
+            Vec::from_iter(expected.chain(has_day.then_some(Race::Day)))
         );
         for report in reports {
             let is_fresh = put_in(&page, &report).unwrap() == page;
             assert!(is_fresh, "run: cargo xtask race --from {FIGURES} --write");
-            for (id, _, metrics) in &Plan::of(report.nodes).page {
+            for (id, _, metrics) in &Plan::of(report.race).page {
                 let found = |metric| report.figures.find(id, Subject::Chronik, metric);
                 assert!(metrics.iter().all(|it| found(*it).is_some()), "{id}");
             }

@@ -7,13 +7,13 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use crate::goals::Bound;
-use crate::names::{Metric, Product, Subject, System};
-use crate::three::{Fault, JavaLoad, Victim};
+use crate::names::{Metric, Product, Race, Subject, System};
+use crate::three::{Fault, JavaLoad, Scene, Victim};
 
 /// A topic with so many partitions slows down the workloads that follow it.
 const MANY_PARTITIONS: u32 = 1_000;
 
-/// Everything about the race of one node, or that of three.
+/// Everything about one race.
 #[derive(Debug, Deserialize)]
 pub(crate) struct Plan {
     pub(crate) lives: Vec<Life>,
@@ -39,7 +39,7 @@ pub(crate) struct Life {
     pub(crate) systems: Vec<System>,
     /// So much longer every flush takes.
     pub(crate) flush_delay_ms: u64,
-    /// The native driver connects with TLS. For one node only.
+    /// The nodes have a second listener, with TLS.
     pub(crate) has_tls: bool,
     /// Further keys of the servers.
     pub(crate) settings: Vec<(String, String)>,
@@ -71,6 +71,9 @@ pub(crate) struct Workload {
     /// Settings of its topic.
     #[serde(default)]
     pub(crate) config: BTreeMap<String, String>,
+    /// Its Java clients connect with TLS.
+    #[serde(default)]
+    pub(crate) has_tls: bool,
     /// A command of `chronik` that runs again and again during the load. For one node only.
     pub(crate) beside: Option<String>,
     /// Who runs it, in place of the systems of its life.
@@ -116,15 +119,16 @@ pub(crate) enum Kind {
     Java(JavaLoad),
     /// Three nodes: SIGKILL of the leader under a light load of that tool.
     JavaKill {},
+    /// Three nodes: Java's producers and consumers.
+    Clients(Scene),
 }
 
 impl Plan {
-    /// The plan for so many nodes: 1 or 3.
-    pub(crate) fn of(nodes: u16) -> &'static Self {
-        static PLANS: LazyLock<BTreeMap<String, Plan>> = LazyLock::new(|| {
+    pub(crate) fn of(race: Race) -> &'static Self {
+        static PLANS: LazyLock<BTreeMap<Race, Plan>> = LazyLock::new(|| {
             toml::from_str(include_str!("../plan.toml")).expect("tests read plan.toml")
         });
-        &PLANS[if nodes == 1 { "one" } else { "three" }]
+        &PLANS[&race]
     }
 
     pub(crate) fn workloads(&self) -> impl Iterator<Item = &Workload> {
@@ -164,11 +168,7 @@ impl Plan {
                 systems.extend(workload.also.take());
                 systems.retain(|it| ![System::ChronikLazy, System::Reference].contains(it));
             }
-            life.rounds = life
-                .workloads
-                .iter()
-                .all(Workload::is_repeatable)
-                .then_some(rounds);
+            life.share_rounds(rounds);
             match lives.iter_mut().find(|it| it.is_plain() && life.is_plain()) {
                 Some(first) => {
                     first.name = format!("{} + {}", first.name, life.name);
@@ -191,6 +191,16 @@ impl Life {
             (0..self.rounds.unwrap_or(1))
                 .flat_map(move |round| part.iter().map(move |it| (round, it)))
         })
+    }
+
+    /// Lets all rounds share one start, if its workloads allow that. One that lasts has a single round.
+    pub(crate) fn share_rounds(&mut self, rounds: usize) {
+        let is_repeatable = self.workloads.iter().all(Workload::is_repeatable);
+        self.rounds = is_repeatable.then_some(if self.is_lasting() { 1 } else { rounds });
+    }
+
+    pub(crate) fn is_lasting(&self) -> bool {
+        self.workloads.iter().any(Workload::is_lasting)
     }
 
     /// Whether all its rounds can run on any server with the usual setup.
@@ -233,7 +243,14 @@ impl Life {
     /// The promises under which a product runs a workload. The product's default is Chronik's first, and Kafka's last.
     pub(crate) fn systems(&self, workload: &Workload, product: Product) -> Vec<System> {
         let listed = workload.systems.as_ref().unwrap_or(&self.systems);
-        let runs = |it: &System| listed.contains(it) || workload.also == Some(*it);
+        let runs = |&it: &System| {
+            let named = if it == System::Before {
+                System::Chronik
+            } else {
+                it
+            };
+            listed.contains(&named) || workload.also == Some(named)
+        };
         let all = System::ALL.iter().copied().filter(runs);
         all.filter(|it| it.product() == product).collect()
     }
@@ -270,7 +287,13 @@ impl Workload {
                 | Kind::BesideColdRead(_)
                 | Kind::Java(_)
                 | Kind::JavaKill {}
+                | Kind::Clients(_)
         )
+    }
+
+    /// Whether it takes minutes.
+    pub(crate) const fn is_lasting(&self) -> bool {
+        matches!(self.kind, Kind::Clients(Scene::Lasting(_)))
     }
 
     const fn is_wide(&self) -> bool {
@@ -291,28 +314,29 @@ const fn one() -> u32 {
 mod tests {
     use std::collections::BTreeSet;
 
+    use super::Race::{Day, One, Three};
     use super::{Kind, Plan, Product, System};
 
     #[test]
     fn names_choose_groups_and_single_workloads() {
-        let count = |nodes, names: &[&str]| {
+        let count = |race, names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
-            let lives = Plan::of(nodes).choose(&names)?;
+            let lives = Plan::of(race).choose(&names)?;
             Ok::<usize, String>(lives.iter().map(|it| it.workloads.len()).sum())
         };
-        assert_eq!(count(1, &[]), Ok(Plan::of(1).workloads().count()));
-        assert_eq!(count(1, &["P1 c=16"]), Ok(1));
-        assert_eq!(count(1, &["P2"]), Ok(5));
-        assert_eq!(count(1, &["P2", "P2 8 x 64"]), Ok(5));
-        assert_eq!(count(3, &["L1"]), Ok(2));
-        assert!(count(1, &["P9"]).is_err());
-        assert!(count(3, &["F1"]).unwrap_err().contains("P1 c=16"));
+        assert_eq!(count(One, &[]), Ok(Plan::of(One).workloads().count()));
+        assert_eq!(count(One, &["P1 c=16"]), Ok(1));
+        assert_eq!(count(One, &["P2"]), Ok(4));
+        assert_eq!(count(One, &["P2", "P2 8 x 64"]), Ok(4));
+        assert_eq!(count(Three, &["L1"]), Ok(2));
+        assert!(count(One, &["P9"]).is_err());
+        assert!(count(Three, &["F1"]).unwrap_err().contains("P1 c=16"));
     }
 
     #[test]
     fn the_manual_has_its_rows_with_few_starts_and_wide_topics_last() {
-        let check = |nodes, starts: &[(&str, Option<usize>)]| {
-            let (plan, lives) = (Plan::of(nodes), Plan::of(nodes).for_manual(3));
+        let check = |race, starts: &[(&str, Option<usize>)]| {
+            let (plan, lives) = (Plan::of(race), Plan::of(race).for_manual(3));
             assert_eq!(
                 Vec::from_iter(lives.iter().map(|it| (&*it.name, it.rounds))),
                 starts
@@ -333,7 +357,7 @@ mod tests {
             );
         };
         check(
-            1,
+            One,
             &[
                 ("P1 + P2 + P3 + P5 + F", Some(3)),
                 ("S1 5 ms", Some(3)),
@@ -341,7 +365,7 @@ mod tests {
             ],
         );
         check(
-            3,
+            Three,
             &[
                 ("all loads", Some(3)),
                 ("D1 5 ms", Some(3)),
@@ -354,7 +378,7 @@ mod tests {
 
     #[test]
     fn ids_and_names_of_lives_are_unique() {
-        for plan in [1, 3].map(Plan::of) {
+        for plan in [One, Three, Day].map(Plan::of) {
             let (mut ids, mut names) = (BTreeSet::new(), BTreeSet::new());
             assert!(
                 plan.workloads()
@@ -368,7 +392,11 @@ mod tests {
 
     #[test]
     fn arguments_leave_time_and_topic_to_the_runner() {
-        for workload in [1, 3].map(Plan::of).into_iter().flat_map(Plan::workloads) {
+        for workload in [One, Three, Day]
+            .map(Plan::of)
+            .into_iter()
+            .flat_map(Plan::workloads)
+        {
             if let Kind::Load(args) | Kind::Read(args) = &workload.kind {
                 let is_taken = |arg| ["-d", "--warmup", "--topic", "-b", "--json"].contains(&arg);
                 assert!(!args.split(' ').any(is_taken), "{}", workload.id);
@@ -378,7 +406,7 @@ mod tests {
 
     #[test]
     fn syncing_comes_before_its_opposite() {
-        for life in [1, 3].map(|nodes| &Plan::of(nodes).lives[0]) {
+        for life in [One, Three].map(|race| &Plan::of(race).lives[0]) {
             let both = life.systems(&life.workloads[0], Product::Kafka);
             assert_eq!(both, [System::KafkaSync, System::Kafka]);
         }

@@ -3,12 +3,16 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::io;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::param::clock_ticks_per_second;
 use rustix::process::{
     Pid, Resource, getpriority_process, getrlimit, setpriority_process, setrlimit,
 };
@@ -26,9 +30,34 @@ pub(crate) struct Process {
 impl Process {
     /// Starts it in a folder, without the variables that are meant for the measurement.
     pub(crate) fn spawn(command: &[String], folder: &Path, log: &Path) -> Result<Self, String> {
+        Self::start(command, folder, log, |out| {
+            Ok((Stdio::null(), out.try_clone()?.into()))
+        })
+    }
+
+    /// The same with a socket as its input and output. Only its errors go to the file.
+    pub(crate) fn spawn_with_line(
+        command: &[String],
+        folder: &Path,
+        log: &Path,
+    ) -> Result<(Self, UnixStream), String> {
+        let (ours, theirs) = UnixStream::pair().map_err(|error| error.to_string())?;
+        let theirs = OwnedFd::from(theirs);
+        let ends = |_: &File| Ok((theirs.try_clone()?.into(), theirs.into()));
+        Ok((Self::start(command, folder, log, ends)?, ours))
+    }
+
+    /// `ends` gets the log, and returns the input and the output.
+    fn start(
+        command: &[String],
+        folder: &Path,
+        log: &Path,
+        ends: impl FnOnce(&File) -> io::Result<(Stdio, Stdio)>,
+    ) -> Result<Self, String> {
         let problem = |error| format!("{}: {error}", command.join(" "));
         let out = File::options().create(true).append(true).open(log);
         let out = out.map_err(problem)?;
+        let (input, output) = ends(&out).map_err(problem)?;
         let mut child = ending_with_us();
         for (name, _) in std::env::vars_os() {
             let text = name.to_string_lossy();
@@ -39,8 +68,8 @@ impl Process {
         let child = child
             .args(command)
             .current_dir(folder)
-            .stdin(Stdio::null())
-            .stdout(out.try_clone().map_err(problem)?)
+            .stdin(input)
+            .stdout(output)
             .stderr(out)
             .spawn()
             .map_err(problem)?;
@@ -233,6 +262,20 @@ pub(crate) fn memory_mb(pids: &[u32], name: &str) -> f64 {
         .sum()
 }
 
+/// CPU seconds of these processes so far. [`Counters`] is finer, but loses the threads that have ended.
+pub(crate) fn cpu_s(pids: &[u32]) -> f64 {
+    let of = |pid| ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?);
+    let all = pids.iter().map(|pid| of(pid).unwrap_or(f64::NAN));
+    all.sum::<f64>() / clock_ticks_per_second() as f64
+}
+
+/// `utime` plus `stime`, the fields 14 and 15. The second field is a name in brackets, which may have blanks.
+fn ticks(stat: &str) -> Option<f64> {
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace().skip(11);
+    let mut next = || fields.next()?.parse::<f64>().ok();
+    Some(next()? + next()?)
+}
+
 /// Bytes that these processes have given to disks, or to the page cache.
 pub(crate) fn written_bytes(pids: &[u32]) -> f64 {
     let of = |pid| {
@@ -284,7 +327,7 @@ const LAST_LINES: usize = 15;
 mod tests {
     use std::time::{Duration, Instant};
 
-    use super::{Counters, Process, field, memory_mb, split};
+    use super::{Counters, Process, field, memory_mb, split, ticks};
 
     #[test]
     fn fields_of_proc_files_are_numbers() {
@@ -292,6 +335,8 @@ mod tests {
         assert_eq!(field(text, "VmHWM"), Some(1234.0));
         assert_eq!(field(text, "voluntary_ctxt_switches"), None);
         assert_eq!(field(text, "Name"), None);
+        let stat = "7 (a) b) S 1 7 7 0 -1 4194304 90 0 0 0 300 45 8 9 20 0 12";
+        assert_eq!(ticks(stat), Some(345.0));
     }
 
     #[test]

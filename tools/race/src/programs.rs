@@ -15,6 +15,8 @@ const AMQP_CLIENT_VERSION: &str = "5.25.0";
 #[derive(Debug, Clone)]
 pub(crate) struct Programs {
     pub(crate) server: PathBuf,
+    /// An older `chronik-server`.
+    pub(crate) before: Option<PathBuf>,
     pub(crate) bench: PathBuf,
     pub(crate) reference: PathBuf,
     pub(crate) kafka_jars: PathBuf,
@@ -41,6 +43,9 @@ impl Programs {
         };
         let programs = Self {
             server: program("CHRONIK_SERVER", "chronik-server"),
+            before: (options.before.as_ref())
+                .map(|it| it.canonicalize().map_err(crate::at(it)))
+                .transpose()?,
             bench: program("CHRONIK_BENCH", "chronik-bench"),
             reference: program("CHRONIK_REFERENCE", "chronik-reference"),
             kafka_jars: std::env::var_os("KAFKA_LIB").map_or_else(
@@ -49,7 +54,7 @@ impl Programs {
             ),
             log4j: crate::root().join("tests/kafka-tools/log4j2.xml"),
         };
-        missing.retain(|it| !options.volumes || *it != "chronik-reference");
+        missing.retain(|it| !(options.volumes || options.day) || *it != "chronik-reference");
         if options.binaries.is_none() {
             build(&missing)?;
         }

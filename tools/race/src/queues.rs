@@ -143,7 +143,7 @@ fn live(
     // Each JVM compiles the paths for itself, on the same cores.
     let warm_up = match layout.product {
         Product::Kafka => lengths.warm_up * (1 + u32::from(layout.nodes)),
-        Product::Chronik | Product::Reference => lengths.settle,
+        Product::Chronik | Product::Before | Product::Reference => lengths.settle,
     };
     bench.run(&topic, BULK)?;
     bench.run_for(&topic, SINGLE, warm_up)?;

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::names::{Metric, Subject};
+use crate::names::{Metric, Race, Subject};
 use crate::plan::Plan;
 use crate::report::Report;
 use crate::{CHART, PAGE, README, chart, numbers, page, read, root, write};
@@ -24,23 +24,23 @@ impl Row<'_> {
             .map(|of| Some(self.report.figures.find(self.id, of, self.metric)?.median))
     }
 
-    /// The workload in Markdown, in words that need no other row.
-    pub(crate) fn words(&self) -> String {
-        let plan = Plan::of(self.report.nodes);
+    /// The workload in Markdown, in words that need no other row. They leave out the number of nodes.
+    pub(crate) fn words(&self) -> &str {
+        let plan = Plan::of(self.report.race);
         let on_page = plan.page.iter().find(|it| it.0 == self.id).map(|it| &it.1);
         let words = plan.readme_words.get(self.id).or(on_page);
-        let words = words.map_or(self.id, String::as_str);
-        match self.report.nodes {
-            1 => format!("One node, {words}"),
-            _ => format!("Three nodes, {words}"),
-        }
+        words.map_or(self.id, String::as_str)
     }
 
     /// The workload, and by how much Kafka is ahead in it.
     fn lead_of_kafka(&self) -> String {
         let [ours, theirs] = (self.medians()).map(|it| it.map(numbers::rough).unwrap_or_default());
         let (words, figure) = (self.words(), self.metric.title());
-        format!("{words}: {theirs} against Chronik's {ours} ({figure})")
+        let nodes = match self.report.race {
+            Race::One => "One node",
+            Race::Three | Race::Day => "Three nodes",
+        };
+        format!("{nodes}, {words}: {theirs} against Chronik's {ours} ({figure})")
     }
 
     /// How many times better Kafka's figure is, if both were measured. Above 1 it is ahead.
@@ -86,18 +86,18 @@ fn chart_of(reports: &[Report]) -> String {
     chart::render(&headlines(reports))
 }
 
-/// The figures that the plan chooses.
+/// The figures that the plans choose, those with consumers first. One that Kafka lacks, as it fell behind, is left out.
 fn headlines(reports: &[Report]) -> Vec<Row<'_>> {
-    let chosen = reports.iter().flat_map(|report| {
-        let chosen = Plan::of(report.nodes).readme.iter();
+    let chosen = reports.iter().rev().flat_map(|report| {
+        let chosen = Plan::of(report.race).readme.iter();
         chosen.map(move |&(ref id, metric)| Row { report, id, metric })
     });
-    chosen.collect()
+    chosen.filter(|it| it.factor_of_kafka().is_some()).collect()
 }
 
 fn on_page(reports: &[Report]) -> impl Iterator<Item = Row<'_>> {
     reports.iter().flat_map(|report| {
-        let rows = Plan::of(report.nodes).page.iter();
+        let rows = Plan::of(report.race).page.iter();
         rows.flat_map(move |(id, _, all)| all.iter().map(move |&metric| Row { report, id, metric }))
     })
 }
@@ -126,8 +126,8 @@ fn table(rows: &[Row<'_>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Metric, Report, Row, chart_of, headlines, kafka_ahead, on_page};
-    use super::{Plan, publish, put_in};
+    use super::{Metric, Report, chart_of, kafka_ahead};
+    use super::{Plan, Race, publish, put_in};
     use crate::figures::{Figures, Sample, tests::sample};
     use crate::names::System;
     use crate::report::{self, tests::report};
@@ -142,14 +142,15 @@ mod tests {
         let [readme, chart] = [README, CHART].map(|it| read(&root().join(it)).unwrap());
         let is_fresh = put_in(&readme, &reports).unwrap() == readme && chart_of(&reports) == chart;
         assert!(is_fresh, "run: cargo xtask race --from {FIGURES} --write");
-        let key = |it: &Row<'_>| (it.report.nodes, it.id.to_owned(), it.metric);
-        for row in headlines(&reports) {
-            let is_on_page = on_page(&reports).any(|it| key(&it) == key(&row));
-            assert!(is_on_page, "{}", row.id);
-        }
-        for plan in [1, 3].map(Plan::of) {
+        for plan in [Race::One, Race::Three, Race::Day].map(Plan::of) {
             let is_on_page = |id: &String| plan.page.iter().any(|it| it.0 == *id);
             assert!(plan.readme_words.keys().all(is_on_page));
+            let is_shown = |(id, metric): &(String, Metric)| {
+                plan.page
+                    .iter()
+                    .any(|it| it.0 == *id && it.2.contains(metric))
+            };
+            assert!(plan.readme.iter().all(is_shown));
         }
     }
 

@@ -1,4 +1,4 @@
-//! Everything that a race found. A file is a list of races, at most one of one node and one of three.
+//! Everything that a race found. A file is a list of races, at most one of each plan.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -7,22 +7,24 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use crate::figures::{Figures, Sample};
-use crate::names::{Metric, Subject};
+use crate::names::{Metric, Race, Subject, System};
 use crate::numbers;
 use crate::plan::{Life, Plan};
-use crate::three::ALL_LOADS;
+use crate::three::{ALL_LOADS, FEWEST_PARTS};
 
 const PROBLEM_CHARS: usize = 240;
 
 /// The figures of a race, and where they come from.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Report {
-    /// Of each system.
-    pub(crate) nodes: u16,
+    pub(crate) race: Race,
     pub(crate) machine: Value,
     pub(crate) load_average_after: String,
     pub(crate) rounds: usize,
     pub(crate) seconds: f64,
+    /// Of Kafka, where it has a fixed length.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) warm_up_s: Option<u64>,
     /// Wall time of the race.
     pub(crate) minutes: f64,
     /// All workloads beside Kafka; of one node also in enough rounds.
@@ -62,10 +64,36 @@ pub(crate) fn write_all(path: &Path, reports: &[Report]) -> Result<(), String> {
 }
 
 impl Report {
+    /// What of it the manual keeps: no single values, and nothing of an older Chronik.
+    ///
+    /// # Errors
+    /// A race of three nodes was run without Kafka, or a lasting load was too short for its figures to be of whole minutes.
+    pub(crate) fn for_manual(mut self) -> Result<Self, String> {
+        self.samples.clear();
+        let is_before = |(ours, theirs)| ours == System::Before || theirs == Some(System::Before);
+        self.figures.0.retain(|it| !is_before(it.of.systems()));
+        let of_before = format!(", {}: ", System::Before.title());
+        self.problems.retain(|it| !it.contains(&of_before));
+        let lines = || self.figures.0.iter();
+        let has_kafka = lines().any(|it| matches!(it.of, Subject::Kafka | Subject::KafkaSync));
+        let mut compared = Plan::of(self.race)
+            .workloads()
+            .filter(|it| !it.is_lasting());
+        let is_compared = compared.any(|own| lines().any(|it| it.workload == own.id));
+        if self.race != Race::One && is_compared && !has_kafka {
+            return Err("the page compares with Kafka: measure again beside it".to_owned());
+        }
+        let mut lengths = lines().filter_map(|it| it.spreads.get(&Metric::Minutes));
+        if lengths.any(|it| it.lowest < FEWEST_PARTS.into()) {
+            return Err(format!("the page needs --minutes {FEWEST_PARTS} or more"));
+        }
+        Ok(self)
+    }
+
     /// Puts the figures of a part in the place of older ones. What is compared was measured in one run, before and after.
     ///
     /// # Errors
-    /// The part was run without Kafka, or beside another version. Or it is of one node and lacks some workloads of a server's life: who measures
+    /// The part was run beside another version of Kafka. Or it is of one node and lacks some workloads of a server's life: who measures
     /// again does not choose among them.
     pub(crate) fn renew(&mut self, mut part: Self) -> Result<(), String> {
         let kafka = self.fact("kafka");
@@ -78,15 +106,10 @@ impl Report {
         part.figures
             .0
             .retain(|it| !["start", ALL_LOADS].contains(&it.workload.as_str()));
-        let mut subjects = part.figures.0.iter().map(|it| it.of);
-        let has_kafka = subjects.any(|it| matches!(it, Subject::Kafka | Subject::KafkaSync));
         let names = part.figures.workloads();
-        let groups = match self.nodes {
-            1 => whole_lives(&names)?,
-            _ if !has_kafka => {
-                return Err("the page compares with Kafka: measure again beside it".to_owned());
-            }
-            _ => names.iter().map(|id| (*id).to_owned()).collect(),
+        let groups = match self.race {
+            Race::One => whole_lives(&names)?,
+            Race::Three | Race::Day => names.iter().map(|id| (*id).to_owned()).collect(),
         };
         let is_old = |it: &str| names.iter().any(|id| it.starts_with(&format!("{id},")));
         self.problems.retain(|problem| !is_old(problem));
@@ -109,8 +132,9 @@ impl Report {
         let sync = self
             .figures
             .find("start", Subject::Chronik, Metric::DeviceSyncUs);
+        let warm_up = (self.warm_up_s).map(|it| format!(", after a warm-up of {it} s"));
         format!(
-            "Run: {}, commit {}, {} rounds of {} s, beside Apache Kafka {} on {}.\n\
+            "Run: {}, commit {}, {} rounds of {} s, beside Apache Kafka {} on {}{}.\n\
              Machine: {} x {}, {} GB, Linux {}, {}. A synced write of 4 KiB takes {} us.",
             self.fact("date"),
             self.fact("commit"),
@@ -118,6 +142,7 @@ impl Report {
             self.seconds,
             self.fact("kafka"),
             self.fact("java"),
+            warm_up.unwrap_or_default(),
             self.fact("cpus"),
             self.fact("cpu"),
             self.fact("memory_gb"),
@@ -165,7 +190,7 @@ fn whole_lives(names: &[&str]) -> Result<Vec<String>, String> {
         }
     };
     let is_measured = |life: &&Life| life.workloads.iter().any(|it| names.contains(&&*it.id));
-    Plan::of(1)
+    Plan::of(Race::One)
         .lives
         .iter()
         .filter(is_measured)
@@ -177,7 +202,7 @@ fn whole_lives(names: &[&str]) -> Result<Vec<String>, String> {
 pub(crate) mod tests {
     use serde_json::json;
 
-    use super::{Figures, Metric, Plan, Report, Sample, Subject, read_all, write_all};
+    use super::{Figures, Metric, Plan, Race, Report, Sample, Subject, read_all, write_all};
     use crate::figures::tests::sample;
     use crate::names::System;
 
@@ -191,7 +216,7 @@ pub(crate) mod tests {
             sample(System::Chronik, Metric::P50Ms, 0, 0.25),
         ];
         Report {
-            nodes: 1,
+            race: Race::One,
             machine: json!({ "cpu": "abacus", "cpus": 2 }),
             rounds: 5,
             whole: true,
@@ -214,7 +239,7 @@ pub(crate) mod tests {
         let written = vec![
             report(),
             Report {
-                nodes: 3,
+                race: Race::Three,
                 figures,
                 samples,
                 ..report()
@@ -238,7 +263,11 @@ pub(crate) mod tests {
             workload: workload.to_owned(),
             ..sample(System::Chronik, Metric::RecordsPerS, 9, value)
         };
-        let life = Plan::of(1).lives.iter().find(|it| it.name == "M").unwrap();
+        let life = Plan::of(Race::One)
+            .lives
+            .iter()
+            .find(|it| it.name == "M")
+            .unwrap();
         let ids: Vec<_> = life.workloads.iter().map(|it| it.id.as_str()).collect();
         let all: Vec<_> = ids.iter().map(|id| of(id, 7.0)).collect();
         let part = |measured: &[Sample]| Report {
@@ -268,11 +297,26 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_lasting_load_needs_whole_minutes_and_no_kafka() {
+        let lasted = |minutes| Report {
+            race: Race::Day,
+            figures: Figures::of(&[Sample {
+                workload: "U9 retention".to_owned(),
+                ..sample(System::Chronik, Metric::Minutes, 0, minutes)
+            }]),
+            ..report()
+        };
+        assert!(lasted(3.0).for_manual().is_ok());
+        assert!(lasted(2.0).for_manual().is_err());
+    }
+
+    #[test]
     fn one_workload_of_three_nodes_is_renewed_beside_kafka() {
         let part = |systems: &[System]| {
             let rates = systems.iter();
             let rates = rates.map(|it| sample(*it, Metric::RecordsPerS, 0, 7.0));
             Report {
+                race: Race::Three,
                 figures: Figures::of(&rates.collect::<Vec<_>>()),
                 problems: Vec::new(),
                 ..report()
@@ -280,12 +324,18 @@ pub(crate) mod tests {
         };
         let problems = ["P1 c=1, Chronik: lost", "P1 c=16, Chronik: lost"];
         let mut page = Report {
-            nodes: 3,
+            race: Race::Three,
             problems: problems.map(str::to_owned).into(),
             ..report()
         };
-        assert!(page.renew(part(&[System::Chronik])).is_err());
-        assert_eq!(page.renew(part(&[System::Chronik, System::Kafka])), Ok(()));
+        assert!(part(&[System::Chronik]).for_manual().is_err());
+        let all = part(&[System::Chronik, System::Before, System::Kafka]);
+        assert_eq!(page.renew(all.for_manual().unwrap()), Ok(()));
+        let subjects = Vec::from_iter(page.figures.0.iter().map(|it| it.of));
+        assert_eq!(
+            subjects,
+            [Subject::Chronik, Subject::Kafka, Subject::Defaults]
+        );
         assert_eq!(page.problems, problems[1..]);
         assert!(page.later_run_of("P1 c=1").is_some() && page.later_run_of("P1 c=16").is_none());
     }

@@ -13,7 +13,7 @@ use crate::stats::Spread;
 pub(crate) fn render(report: &Report) -> String {
     let mut out = report.origin() + "\n";
     for id in report.figures.workloads() {
-        let workload = Plan::of(report.nodes).workloads().find(|it| it.id == id);
+        let workload = Plan::of(report.race).workloads().find(|it| it.id == id);
         let kind = workload.map(|it| format!("{:?}", it.kind));
         let words = [Some(id), kind.as_deref(), report.later_run_of(id)];
         let words: Vec<_> = words.into_iter().flatten().collect();
@@ -31,7 +31,7 @@ pub(crate) fn render(report: &Report) -> String {
 
 /// Goals of what was raced, also where no figure came of it.
 fn verdicts(report: &Report) -> String {
-    let (figures, mut goals) = (&report.figures, goals::all(report.nodes));
+    let (figures, mut goals) = (&report.figures, goals::all(report.race));
     let raced = figures.workloads();
     let place = |id: &str| raced.iter().position(|it| *it == id);
     goals.retain(|it| report.whole || place(&it.workload).is_some());
@@ -76,6 +76,7 @@ fn number(of: Subject, found: Option<Spread>) -> String {
 mod tests {
     use super::super::report::tests::report;
     use super::{Report, render};
+    use crate::names::Race;
 
     fn check(report: &Report, lines: &[&str]) {
         let text = render(report);
@@ -99,7 +100,10 @@ mod tests {
             "met P1 c=1, records/s, both syncing: 2.50 x; goal >= 2",
         ];
         check(&part, &lines);
-        let of_three = Report { nodes: 3, ..part };
+        let of_three = Report {
+            race: Race::Three,
+            ..part
+        };
         check(
             &of_three,
             &["met P1 c=1, records/s, both syncing: 2.50 x; goal >= 2.5"],

@@ -1,11 +1,15 @@
-//! The race of three nodes. One cluster runs at a time: Chronik, then the reference, then Kafka.
+//! The races of three nodes. Chronik, its older build and the reference run side by side, and take turns at each workload:
+//! a machine is faster in one minute than in the next. Kafka runs after them, because idle JVMs take CPU.
 
+mod day;
 mod delay;
 mod faults;
 mod java;
+mod meter;
 mod network;
 mod troubles;
 
+pub(crate) use day::{Clients, FEWEST_PARTS, Scene};
 pub(crate) use faults::Fault;
 pub(crate) use java::JavaLoad;
 pub(crate) use network::{Network, enter_namespaces};
@@ -14,12 +18,12 @@ pub(crate) use troubles::{Load, SHORT_BACKOFF_MS, Victim, kill, now_s};
 use std::thread;
 use std::time::Duration;
 
+use self::meter::Meter;
 use crate::cluster::{Cluster, Disks, Layout};
 use crate::figures::sum_up_gaps;
 use crate::machine::calm_down;
 use crate::names::{Found, Metric, Product, System, value};
 use crate::plan::{Kind, Life, Plan, Workload};
-use crate::process::{self, Counters};
 use crate::stats::quantile;
 use crate::track::Track;
 
@@ -52,33 +56,97 @@ const FEW_KILLS: u32 = 5;
 /// Each product has this life once.
 pub(crate) fn take_turns(track: &mut Track<'_>, life: &Life) {
     track.turn = track.round;
-    for (product, share) in shares(life) {
-        track.live(product, &share, live);
+    // The manual compares the first minute of such a load with the last, which needs no other product.
+    let is_alone = life.is_lasting() && track.options.is_for_manual();
+    for (mut products, share) in shares(life) {
+        products.retain(|&it| track.options.has(it) && (!is_alone || it == Product::Chronik));
+        if !products.is_empty() {
+            track.live(&products, &share, |it| live(it, &products, &share));
+        }
     }
 }
 
-/// The clusters of a life in their order. Chronik remembers a sick node for minutes, so it begins anew for each fault.
-fn shares(life: &Life) -> Vec<(Product, Life)> {
+/// The clusters of a life that run side by side, in their order. Chronik remembers a sick node for minutes, so it begins
+/// anew for each fault, and alone.
+fn shares(life: &Life) -> Vec<(Vec<Product>, Life)> {
     let parts = life
         .workloads
         .chunk_by(|one, next| !one.is_fault() && !next.is_fault());
-    let own = parts.map(|part| {
-        (
-            Product::Chronik,
-            life.with(|it| part.iter().any(|own| own.id == it.id)),
-        )
-    });
-    let others = [Product::Reference, Product::Kafka].map(|it| (it, life.of(it)));
-    own.chain(others)
-        .filter_map(|(product, share)| Some((product, share?)))
-        .collect()
+    let mut shares = Vec::new();
+    for part in parts.filter_map(|part| life.with(|it| part.iter().any(|own| own.id == it.id))) {
+        let mut products = vec![Product::Chronik, Product::Before, Product::Reference];
+        products.retain(|it| part.of(*it).is_some());
+        let is_alone = part.workloads[0].is_fault() || part.is_lasting();
+        let together = products.chunk_by(|_, _| !is_alone);
+        shares.extend(together.map(|it| (it.to_vec(), part.clone())));
+    }
+    shares.extend(life.of(Product::Kafka).map(|it| (vec![Product::Kafka], it)));
+    shares
 }
 
-/// Fails when the cluster is gone. A single workload that fails is noted.
-fn live(track: &mut Track<'_>, product: Product, life: &Life) -> Result<(), String> {
-    calm_down(track.layout.race)?;
-    if life.name == ALL_LOADS && track.report.samples.is_empty() {
+/// Fails when a cluster is gone. A single workload that fails is noted.
+fn live(track: &mut Track<'_>, products: &[Product], life: &Life) -> Result<(), String> {
+    let mut clusters = Vec::new();
+    for &product in products {
+        clusters.push((start(track, product, life)?, Vec::new()));
+    }
+    for (round, workload) in life.schedule() {
+        track.turn = track.round + round;
+        let mut order = Vec::from_iter(&mut clusters);
+        if track.turn.is_multiple_of(2) {
+            order.reverse();
+        }
+        for (cluster, peaks) in order {
+            peaks.extend(take_turn(track, cluster, life, workload)?);
+        }
+    }
+    for (cluster, peaks) in clusters.into_iter().filter(|_| life.name == ALL_LOADS) {
+        let peak = quantile(peaks, 1.0).map(|mb| (Metric::PeakMb, mb));
+        let creation = quantile(cluster.creations_ms(), 0.5).map(|ms| (Metric::CreateTopicMs, ms));
+        let found: Found = peak.into_iter().chain(creation).collect();
+        track.add(ALL_LOADS, cluster.product().with_defaults(), &found);
+    }
+    Ok(())
+}
+
+/// A workload under each promise of a cluster. Returns the peaks of its memory.
+fn take_turn(
+    track: &mut Track<'_>,
+    cluster: &mut Cluster<'_>,
+    life: &Life,
+    workload: &Workload,
+) -> Result<Vec<f64>, String> {
+    let mut peaks = Vec::new();
+    for system in life.systems(workload, cluster.product()) {
+        let found = measure(track, cluster, life, workload, system);
+        match found.and_then(|found| slowed(found, life, workload)) {
+            Ok(found) => {
+                peaks.extend(value(&found, Metric::PeakMb));
+                track.add(&workload.id, system, &found);
+            }
+            Err(problem) => track.note(format!("{}, {}: {problem}", workload.id, system.title())),
+        }
+        if let Kind::Kill(_) = workload.kind {
+            sum_up_gaps(&mut track.report.samples, &workload.id, system);
+        }
+        cluster.check()?;
+    }
+    Ok(peaks)
+}
+
+/// Fills the page cache, unless the loads are too light to feel where their pages come from, or are only tried.
+fn fill_memory(track: &mut Track<'_>, life: &Life) -> Result<(), String> {
+    if (life.name == ALL_LOADS || track.options.day) && !track.options.quick {
         track.filler.fill()?;
+    }
+    Ok(())
+}
+
+/// A new cluster, warmed up.
+fn start<'a>(track: &mut Track<'a>, product: Product, life: &Life) -> Result<Cluster<'a>, String> {
+    calm_down(track.layout.race)?;
+    if track.report.samples.is_empty() {
+        fill_memory(track, life)?;
     }
     track.probe_disk(product)?;
     let network = track.layout.network.filter(|_| life.is_apart());
@@ -105,34 +173,12 @@ fn live(track: &mut Track<'_>, product: Product, life: &Life) -> Result<(), Stri
         },
         life,
     )?;
-    warm_up(track, &mut cluster, life)?;
-    let mut peaks = Vec::new();
-    for (round, workload) in life.schedule() {
-        track.turn = track.round + round;
-        for system in life.systems(workload, product) {
-            let found = measure(track, &mut cluster, life, workload, system);
-            match found.and_then(|found| slowed(found, life, workload)) {
-                Ok(found) => {
-                    peaks.extend(value(&found, Metric::PeakMb));
-                    track.add(&workload.id, system, &found);
-                }
-                Err(problem) => {
-                    track.note(format!("{}, {}: {problem}", workload.id, system.title()))
-                }
-            }
-            if let Kind::Kill(_) = workload.kind {
-                sum_up_gaps(&mut track.report.samples, &workload.id, system);
-            }
-            cluster.check()?;
-        }
+    if track.options.day {
+        day::warm_up(track, &mut cluster, life)?;
+    } else {
+        warm_up(track, &mut cluster, life)?;
     }
-    if life.name == ALL_LOADS {
-        let peak = quantile(peaks, 1.0).map(|mb| (Metric::PeakMb, mb));
-        let creation = quantile(cluster.creations_ms(), 0.5).map(|ms| (Metric::CreateTopicMs, ms));
-        let found: Found = peak.into_iter().chain(creation).collect();
-        track.add(ALL_LOADS, product.with_defaults(), &found);
-    }
-    Ok(())
+    Ok(cluster)
 }
 
 /// Nodes take turns, so that the controller is among them.
@@ -173,14 +219,11 @@ fn measure(
     system: System,
 ) -> Result<Found, String> {
     cluster.revive()?;
-    let bytes = (STEADY_SEGMENT_BYTES / workload.partitions).to_string();
-    let rolling = matches!(workload.kind, Kind::Steady(_)).then_some(("segment.bytes", &*bytes));
-    let topic = cluster.topic_of(workload, system, rolling.as_slice())?;
+    let config = config(track, workload);
+    let config = Vec::from_iter(config.iter().map(|(key, value)| (*key, value.as_str())));
+    let topic = cluster.topic_of(workload, system, &config)?;
     calm_down(track.layout.race)?;
-    // The loads of the other lives are too light to feel where their pages come from.
-    if life.name == ALL_LOADS {
-        track.filler.fill()?;
-    }
+    fill_memory(track, life)?;
     let (product, lengths) = (cluster.product(), track.options.lengths());
     let timed = |args: &str, length: Duration| {
         // A Kafka that waits for slow disks would spend the whole run on the records of the warm-up.
@@ -190,9 +233,10 @@ fn measure(
         format!("{args} --warmup {settle}ms -d {}ms", length.as_millis())
     };
     match workload.kind {
+        Kind::Clients(scene) => day::measure(track, cluster, workload, &topic, scene),
         Kind::Java(load) => java::load(cluster, &topic, load),
         Kind::JavaKill {} => java::kill(cluster, &topic),
-        Kind::Load(ref args) if !Plan::of(NODES).shows_p99(&workload.id) => {
+        Kind::Load(ref args) if !Plan::of(track.report.race).shows_p99(&workload.id) => {
             load(cluster, &topic, &timed(args, lengths.measure))
         }
         Kind::Load(ref args) | Kind::Steady(ref args) => load(
@@ -230,29 +274,37 @@ fn measure(
     }
 }
 
+/// The settings of a workload's topic.
+fn config(track: &Track<'_>, workload: &Workload) -> Vec<(&'static str, String)> {
+    if let Kind::Clients(scene) = workload.kind {
+        return day::config(track, scene);
+    }
+    let bytes = (STEADY_SEGMENT_BYTES / workload.partitions).to_string();
+    Vec::from_iter(matches!(workload.kind, Kind::Steady(_)).then_some(("segment.bytes", bytes)))
+}
+
 /// How often a victim is killed in a round. A kill takes Kafka half a minute.
 const fn kills(track: &Track<'_>, product: Product, victim: Victim) -> u32 {
     let are_few = track.options.quick || track.options.is_for_manual();
     match (product, victim) {
-        (Product::Chronik, Victim::Leader) if are_few => FEW_KILLS,
-        (Product::Chronik, Victim::Leader) => KILLS,
+        (Product::Chronik | Product::Before, Victim::Leader) if are_few => FEW_KILLS,
+        (Product::Chronik | Product::Before, Victim::Leader) => KILLS,
         _ => 1,
     }
 }
 
 fn load(cluster: &mut Cluster<'_>, topic: &str, args: &str) -> Result<Found, String> {
     wait_for_followers(cluster, topic)?;
-    let pids = cluster.pids();
-    process::forget_peak(&pids);
-    let before = Counters::of(&pids);
+    let meter = Meter::at_rest(cluster.pids())?;
     let result = cluster.bench().run(topic, args)?;
     // With acks=1 the followers may still be copying. That work counts here, and must not disturb the next run.
     wait_for_followers(cluster, topic)?;
-    let (used, _) = Counters::of(&pids).since(&before);
-    let (mb, mut found) = (result.bytes() / 1e6, result.metrics);
-    found.push((Metric::MbPerCpuS, mb / used));
-    found.push((Metric::CpuPerMillion, used / result.records * 1e6));
-    found.push((Metric::PeakMb, process::memory_mb(&pids, "VmHWM")));
+    let cost = meter.read_at_rest()?;
+    let (bytes, mut found) = (result.bytes(), result.metrics);
+    found.extend(cost.figures(Metric::CpuPerMillion, result.records));
+    found.push((Metric::MbPerCpuS, bytes / 1e6 / cost.cpu_s));
+    let written_by_each = cost.written_bytes / f64::from(NODES);
+    found.push((Metric::WrittenPerByte, written_by_each / bytes));
     cluster.wait_in_sync(topic)?;
     Ok(found)
 }
@@ -294,19 +346,21 @@ fn slowed(mut found: Found, life: &Life, workload: &Workload) -> Result<Found, S
 
 #[cfg(test)]
 mod tests {
+    use crate::names::Race;
     use crate::plan::Plan;
 
     #[test]
     fn chronik_begins_anew_for_each_fault_and_the_reference_has_none() {
         let names = ["P1 c=1", "N1", "C1 silent", "P6 leader"].map(str::to_owned);
-        let lives = Plan::of(3).choose(&names).unwrap();
+        let lives = Plan::of(Race::Three).choose(&names).unwrap();
         let shares = lives.iter().flat_map(super::shares);
         let shares: Vec<_> = shares
-            .map(|(product, it)| format!("{product:?} {}", it.workloads.len()))
+            .map(|(products, it)| format!("{products:?} {}", it.workloads.len()))
             .collect();
         assert_eq!(
             shares.join(", "),
-            "Chronik 1, Reference 1, Kafka 1, Chronik 2, Chronik 1, Chronik 1, Reference 2, Kafka 4"
+            "[Chronik, Before, Reference] 1, [Kafka] 1, [Chronik, Before, Reference] 2, \
+             [Chronik] 1, [Before] 1, [Chronik] 1, [Before] 1, [Kafka] 4"
         );
     }
 }

@@ -7,14 +7,14 @@ use std::time::{Duration, Instant};
 use crate::cluster::{Cluster, Disks, Layout};
 use crate::figures::{Figures, Sample};
 use crate::filler::Filler;
-use crate::names::{Metric, Product, System};
+use crate::names::{Metric, Product, Race, System};
 use crate::numbers::short;
 use crate::options::Options;
 use crate::plan::{Life, Plan};
 use crate::process::Counters;
 use crate::programs::{Programs, target_folder};
 use crate::report::{self, Report};
-use crate::three::{self, Network};
+use crate::three::{self, Clients, Network};
 use crate::{machine, one, process};
 
 /// Below the folder that is asked for; it is removed whatever is in it.
@@ -30,6 +30,8 @@ pub(crate) struct Track<'a> {
     /// Of Chronik. Other products begin with a copy of it.
     pub(crate) layout: Layout<'a>,
     pub(crate) filler: Filler,
+    /// Java's producers and consumers, once a workload has needed them.
+    pub(crate) clients: Option<Clients>,
     pub(crate) report: Report,
     /// From 1.
     pub(crate) round: usize,
@@ -40,14 +42,16 @@ pub(crate) struct Track<'a> {
 
 /// All rounds of the chosen workloads.
 pub(crate) fn run(options: &Options) -> Result<Report, String> {
-    let plan = Plan::of(options.nodes);
+    let race = options.race();
+    let plan = Plan::of(race);
     let mut lives = if options.is_for_manual() {
         plan.for_manual(options.rounds())
     } else {
         plan.choose(&options.only)?
     };
-    for life in lives.iter_mut().filter(|it| it.is_java()) {
-        life.rounds = Some(options.rounds());
+    let are_shared = options.day || options.before.is_some();
+    for life in lives.iter_mut().filter(|it| are_shared || it.is_java()) {
+        life.share_rounds(options.rounds());
     }
     let programs = Programs::prepare(options)?;
     let is_apart = lives.iter().any(Life::is_apart) && three::enter_namespaces()?;
@@ -59,15 +63,17 @@ pub(crate) fn run(options: &Options) -> Result<Report, String> {
         options,
         layout: Layout {
             product: Product::Chronik,
-            nodes: options.nodes,
+            nodes: race.nodes(),
             programs: &programs,
             race: &folder.0,
             network: network.as_ref(),
             disks: Disks::Shared,
         },
         filler: Filler::new(&folder.0)?,
+        clients: None,
         report: Report {
-            nodes: options.nodes,
+            race,
+            warm_up_s: options.day.then(|| options.warm_up().as_secs()),
             machine: machine::facts(&folder.0),
             seconds: options.seconds(),
             ..Report::default()
@@ -79,9 +85,9 @@ pub(crate) fn run(options: &Options) -> Result<Report, String> {
     for round in 1..=options.rounds() {
         track.round = round;
         for life in lives.iter().filter(|it| round == 1 || it.rounds.is_none()) {
-            match options.nodes {
-                1 => one::take_turns(&mut track, life),
-                _ => three::take_turns(&mut track, life),
+            match race {
+                Race::One => one::take_turns(&mut track, life),
+                Race::Three | Race::Day => three::take_turns(&mut track, life),
             }
         }
         let (report, so_far) = (&mut track.report, dir.join(SO_FAR));
@@ -98,26 +104,26 @@ pub(crate) fn run(options: &Options) -> Result<Report, String> {
 }
 
 impl Track<'_> {
-    /// Lets a product live, unless it is left out. A failure ends only this life.
+    /// Lets these products live. A failure ends only this life.
     pub(crate) fn live(
         &mut self,
-        product: Product,
+        products: &[Product],
         life: &Life,
-        work: fn(&mut Self, Product, &Life) -> Result<(), String>,
+        work: impl FnOnce(&mut Self) -> Result<(), String>,
     ) {
-        if product == Product::Kafka && self.options.without_kafka {
-            return;
-        }
+        let names = Vec::from_iter(products.iter().map(|it| format!("{it:?}")));
         let what = format!(
-            "round {}, {product:?}, from {} on",
-            self.round, life.workloads[0].id
+            "round {}, {}, from {} on",
+            self.round,
+            names.join(" and "),
+            life.workloads[0].id
         );
         eprintln!(
             "{:5.1} min, {what}",
             self.started.elapsed().as_secs_f64() / 60.0
         );
         let turn = self.turn;
-        if let Err(problem) = work(self, product, life) {
+        if let Err(problem) = work(self) {
             self.note(format!("{what}: {problem}"));
         }
         self.turn = turn;
@@ -161,7 +167,7 @@ impl Track<'_> {
             let seconds = began.elapsed().as_secs_f64();
             let cores = Counters::of_compilers(&pids).since(&before).0 / seconds;
             eprintln!("  warm-up {pass}: {seconds:.0} s, compilers took {cores:.2} cores");
-            if self.options.quick || cores < QUIET_CORES_PER_NODE * f64::from(self.options.nodes) {
+            if self.options.quick || cores < QUIET_CORES_PER_NODE * f64::from(self.layout.nodes) {
                 break;
             }
         }

@@ -13,7 +13,7 @@ use crate::programs::{Programs, target_folder};
 use crate::table::{Figure, table_of};
 use crate::track::{DataFolder, FOLDER};
 
-const COLUMNS: [&str; 2] = ["Chronik", "Before"];
+const COLUMNS: [Product; 2] = [Product::Chronik, Product::Before];
 
 /// All rounds, each scene on new volumes. Prints the table in Markdown, and fails if it lacks something.
 pub(crate) fn run(options: &Options) -> Result<(), String> {
@@ -21,12 +21,9 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     if !rustix::process::geteuid().is_root() {
         return Err("--volumes needs root: it mounts FUSE files and loop devices".to_owned());
     }
-    let mut builds = vec![(COLUMNS[0], Programs::prepare(options)?)];
-    if let Some(path) = &options.before {
-        let mut before = builds[0].1.clone();
-        before.server = path.canonicalize().map_err(crate::at(path))?;
-        builds.push((COLUMNS[1], before));
-    }
+    let programs = &Programs::prepare(options)?;
+    let mut builds = Vec::from(COLUMNS);
+    builds.retain(|it| options.has(*it));
     crate::process::allow_open_files()?;
     let dir = options.dir.clone().unwrap_or_else(target_folder);
     let folder = DataFolder::new(dir.join(FOLDER))?;
@@ -35,14 +32,14 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
     for round in 1..=options.rounds() {
         let chosen = SCENES.into_iter().filter(|it| options.wants(it.0));
         let chosen = chosen.filter(|it| !options.is_for_manual() || IN_MANUAL.contains(&it.0));
-        for ((name, nodes, scene), (column, programs)) in
+        for ((name, nodes, scene), &product) in
             chosen.flat_map(|it| builds.iter().map(move |of| (it, of)))
         {
-            let what = format!("round {round}, {column}, {name}");
+            let what = format!("round {round}, {product:?}, {name}");
             eprintln!("{what}");
             filler.fill()?;
             let layout = Layout {
-                product: Product::Chronik,
+                product,
                 nodes,
                 programs,
                 race: &folder.0,
@@ -56,7 +53,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
             let mut note = |Figure(title, goal), value| {
                 eprintln!("  {title}: {}", short(value));
                 let figure = Figure(format!("{name}: {title}").leak(), goal);
-                figures.push((figure, *column, value));
+                figures.push((figure, product, value));
             };
             let result = Cluster::start(layout, &Life::default()).and_then(|cluster| {
                 let mut stage = Stage {
@@ -76,7 +73,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
         }
         builds.reverse();
     }
-    println!("{}", table_of(COLUMNS[1], COLUMNS, &figures));
+    println!("{}", table_of("Before", COLUMNS, &figures));
     let missing = || format!("not measured:\n{}", problems.join("\n"));
     problems.is_empty().then_some(()).ok_or_else(missing)
 }

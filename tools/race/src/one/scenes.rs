@@ -60,7 +60,8 @@ impl Stage<'_> {
             | Kind::Sick { .. }
             | Kind::Kill(_)
             | Kind::Java(_)
-            | Kind::JavaKill {} => Err("it takes three nodes".to_owned()),
+            | Kind::JavaKill {}
+            | Kind::Clients(_) => Err("it takes three nodes".to_owned()),
         }?;
         let peak_mb = process::memory_mb(&self.cluster.pids(), "VmHWM");
         self.peak_mb = self.peak_mb.max(peak_mb);

@@ -171,18 +171,15 @@ impl<'a> Drivers<'a> {
             );
             return self.java(&folder, 1, &line);
         }
-        let mut programs = self.programs.clone();
-        if let Some(path) = self.options.before.as_ref().filter(|_| column == BEFORE) {
-            programs.server = path.canonicalize().map_err(crate::at(path))?;
-        }
         let (product, warm_ups) = match column {
             KAFKA => (Product::Kafka, KAFKA_WARM_UPS),
+            BEFORE => (Product::Before, 1),
             _ => (Product::Chronik, 1),
         };
         let layout = Layout {
             product,
             nodes: if row == "failover" { 3 } else { 1 },
-            programs: &programs,
+            programs: self.programs,
             race: self.race,
             network: None,
             disks: Disks::Shared,

@@ -1,9 +1,10 @@
 //! Kafka's own load tool, `kafka-producer-perf-test`, with the defaults of the Java client.
 
+use super::meter::Meter;
 use crate::bench::RUN_DEADLINE;
 use crate::cluster::Cluster;
 use crate::names::{Found, Metric};
-use crate::process::{self, Counters, Process, split};
+use crate::process::{Process, split};
 use crate::requests::{Topic, at_least, wait_for};
 
 /// In the folder of the run.
@@ -36,18 +37,16 @@ struct Summary {
 
 /// Rate and latency, and what they cost the servers.
 pub(super) fn load(cluster: &Cluster<'_>, topic: &str, load: JavaLoad) -> Result<Found, String> {
-    let pids = cluster.pids();
-    process::forget_peak(&pids);
-    let before = Counters::of(&pids);
+    let meter = Meter::at_rest(cluster.pids())?;
     let summary = finish(cluster, start(cluster, topic, load)?)?;
-    let (used, _) = Counters::of(&pids).since(&before);
-    Ok(vec![
+    let cost = meter.read_at_rest()?;
+    let mut found = cost.figures(Metric::CpuPerMillion, load.records.into());
+    found.extend([
         (Metric::RecordsPerS, summary.records_per_s),
         (Metric::P50Ms, summary.p50_ms),
         (Metric::P99Ms, summary.p99_ms),
-        (Metric::CpuPerMillion, used / f64::from(load.records) * 1e6),
-        (Metric::PeakMb, process::memory_mb(&pids, "VmHWM")),
-    ])
+    ]);
+    Ok(found)
 }
 
 /// The longest time that a record waits when its leader is killed.
