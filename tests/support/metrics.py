@@ -1,6 +1,10 @@
 """What a server tells of itself."""
 
 import urllib.request
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import chain
 
 from support.deadline import watch
 from support.harness import ChronikBroker
@@ -23,6 +27,23 @@ def true_account(broker: ChronikBroker, unused_mib: float = 0) -> tuple[float, f
     told = scrape(broker)["chronik_memory_accounted_bytes"] / (1 << 20)
     held = lambda: memory_mib(broker.pid, "VmRSS")
     return told, watch(f"about {told:.0f} MiB", held, lambda it: abs(it + unused_mib - told) < it / 5)
+
+
+@contextmanager
+def requests_to(*brokers: ChronikBroker) -> Iterator[Counter[str]]:
+    """Has the requests that the brokers got meanwhile, by API, when the block has ended."""
+
+    def so_far() -> Counter[str]:
+        counts: Counter[str] = Counter()
+        for name, value in chain.from_iterable(scrape(it).items() for it in brokers):
+            if name.startswith("chronik_requests_total{"):
+                counts[name.split('"')[1]] += int(value)
+        return counts
+
+    before = so_far()
+    got: Counter[str] = Counter()
+    yield got
+    got.update(so_far() - before)
 
 
 def scrape(broker: ChronikBroker, timeout_s: float = DEADLINE_S) -> dict[str, float]:

@@ -83,12 +83,14 @@ impl Brokers {
         all.split_at(all.partition_point(|it| it.is_written)).0
     }
 
-    /// The largest timestamp in these partitions, in ms since 1970. `None` unless each tells one.
-    pub(crate) fn newest_ms(&mut self, client: &mut Client, leaders: &Leaders) -> Option<i64> {
-        let told = self.offsets(client, leaders, MAX_TIMESTAMP);
-        let times = Vec::from_iter(told.into_values().map(|it| it.1).filter(|ms| *ms >= 0));
-        let is_complete = times.len() == leaders.len();
-        times.into_iter().max().filter(|_| is_complete)
+    /// The largest timestamp of each partition that tells one, in ms since 1970.
+    pub(crate) fn newest_ms(
+        &mut self,
+        client: &mut Client,
+        leaders: &Leaders,
+    ) -> BTreeMap<PartitionName, i64> {
+        let told = self.offsets(client, leaders, MAX_TIMESTAMP).into_iter();
+        (told.filter_map(|(name, (_, ms))| (ms >= 0).then_some((name, ms)))).into_btree()
     }
 
     pub(crate) fn call<C: Call>(
@@ -119,7 +121,7 @@ impl Brokers {
     }
 
     /// The offsets for `time`, each with its timestamp.
-    fn offsets(
+    pub(crate) fn offsets(
         &mut self,
         client: &mut Client,
         leaders: &Leaders,

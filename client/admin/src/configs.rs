@@ -2,6 +2,7 @@
 
 mod dry_run;
 mod history;
+mod questions;
 mod risks;
 pub(super) mod words;
 
@@ -9,17 +10,20 @@ use std::collections::BTreeMap;
 
 use chronik_client::{Client, ClientError, ClientResult, OrRefused, check, described};
 pub use chronik_client_core::calls::ConfigResource;
-use chronik_client_core::{BrokerError, Call, Target, calls};
-use chronik_model::{ErrorCode, NodeId};
-use chronik_protocol::messages::describe_configs_response::DescribeConfigsResourceResult;
+use chronik_client_core::{Call, Target, calls};
+use chronik_model::{ErrorCode, NodeId, TopicName};
+use chronik_protocol::messages::describe_configs_response::{
+    DescribeConfigsResourceResult, DescribeConfigsResult,
+};
 use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use chronik_status::config::{Answer, CONFIG_TAG, NODE_TAG, Question};
 use serde::Serialize;
 
+use crate::batches::{AT_ONCE, Results, has_moved, in_order, send_all};
 use crate::guard::{self, Losses};
 pub use dry_run::Forecast;
 pub use history::{HistoryEntry, history, reversal};
-pub use risks::{cautions, warnings_of_replicas};
+pub use risks::{cautions, warnings_of_each, warnings_of_replicas};
 
 /// A change of one resource.
 #[derive(Debug)]
@@ -107,6 +111,26 @@ pub fn entries(
     entries_in(&client.call(target(resource), &request)?, resource, keys)
 }
 
+/// The configuration of each topic, without when a change takes effect.
+///
+/// # Errors
+/// Those of [`entries`].
+pub fn of_topics(client: &mut Client, names: &[TopicName]) -> ClientResult<Vec<Vec<ConfigEntry>>> {
+    let resources = Vec::from_iter(names.iter().cloned().map(ConfigResource::Topic));
+    let mut all = Vec::with_capacity(names.len());
+    for (names, resources) in names.chunks(AT_ONCE).zip(resources.chunks(AT_ONCE)) {
+        let call = calls::describe_configs(resources, &[]);
+        let results = client.call(Target::Controller, call.request())?.results;
+        for (name, resource) in names.iter().zip(resources) {
+            let result = results
+                .iter()
+                .find(|it| it.resource_name.as_str() == name.as_str());
+            all.push(entries_of(result, resource, &[], &BTreeMap::new())?);
+        }
+    }
+    Ok(all)
+}
+
 /// The configuration of a broker, also through a forwarding listener.
 ///
 /// # Errors
@@ -139,18 +163,27 @@ fn entries_in(
     resource: &ConfigResource,
     keys: &[String],
 ) -> ClientResult<Vec<ConfigEntry>> {
-    let what = &format!("read the configuration of {}", title(resource));
-    let left_out = || ClientError::refused(what, ErrorCode::UnknownServerError.code(), None);
-    let result = answer.results.first().ok_or_else(left_out)?;
-    check(result.error_code, result.error_message.as_deref(), what)?;
     let counts = match answer_in(answer) {
         Some(Answer::Counts(counts)) => counts,
         Some(_) | None => BTreeMap::new(),
     };
+    entries_of(answer.results.first(), resource, keys, &counts)
+}
+
+fn entries_of(
+    result: Option<&DescribeConfigsResult>,
+    resource: &ConfigResource,
+    keys: &[String],
+    counts: &BTreeMap<String, String>,
+) -> ClientResult<Vec<ConfigEntry>> {
+    let what = &format!("read the configuration of {}", title(resource));
+    let left_out = || ClientError::refused(what, ErrorCode::UnknownServerError.code(), None);
+    let result = result.ok_or_else(left_out)?;
+    check(result.error_code, result.error_message.as_deref(), what)?;
     let mut entries: Vec<_> = result
         .configs
         .iter()
-        .map(|config| entry_of(config, &counts))
+        .map(|config| entry_of(config, counts))
         .collect();
     entries.sort_unstable_by(|a, b| a.key.cmp(&b.key));
     if let Some(missing) = keys
@@ -238,7 +271,8 @@ impl Alteration {
     /// As [`Self::apply`].
     pub fn dry_run(&self, client: &mut Client) -> ClientResult<Forecast> {
         self.send(client, true)?;
-        Forecast::gather(self, client)
+        let forecast = Forecast::of_each(client, &[self])?.pop();
+        Ok(forecast.expect("each change has a forecast"))
     }
 
     /// What the change would destroy, for the [guard](crate::guard). Most changes need no request for that.
@@ -252,25 +286,43 @@ impl Alteration {
         }
     }
 
+    /// The losses of those changes that can have any. See [`Forecast::of_each`].
+    pub fn losses_of_each(client: &mut Client, all: &[Self]) -> ClientResult<Vec<Losses>> {
+        let guarded = Vec::from_iter(all.iter().filter(|it| guard::is_guarded(it)));
+        let forecasts = Forecast::of_each(client, &guarded)?.into_iter();
+        Ok(forecasts.map(Forecast::into_losses).collect())
+    }
+
     /// Sends to the controller, or the broker concerned, and again while the controller is moving.
     ///
     /// # Errors
     /// As [`Self::apply`].
     pub fn send(&self, client: &mut Client, validate_only: bool) -> ClientResult<()> {
-        let changes = [(self.resource.clone(), self.values.clone())];
-        let mut call = calls::alter_configs(&changes, validate_only);
-        let condition = (self.reverts).map(|it| (CONFIG_TAG, it.to_be_bytes().to_vec().into()));
-        call.request_mut().unknown_tagged_fields.extend(condition);
-        let answers = client.call_with_retries(target(&self.resource), &call, |outcome| {
-            let mut errors = outcome
+        let results = Self::send_each(client, std::slice::from_ref(self), validate_only)?;
+        results.into_iter().collect()
+    }
+
+    /// The same for changes of different topics, or of different groups. A revert travels alone.
+    pub fn send_each(client: &mut Client, all: &[Self], validate_only: bool) -> Results {
+        let is_alone =
+            |it: &Self| it.reverts.is_some() || target(&it.resource) != Target::Controller;
+        assert!(
+            all.len() == 1 || !all.iter().any(is_alone),
+            "they share no request"
+        );
+        let what = |it: &Self| format!("change the configuration of {}", title(&it.resource));
+        send_all(client, all, what, has_moved, |client, some| {
+            let changes = some
                 .iter()
-                .flatten()
-                .filter_map(|it| it.1.as_ref().err());
-            errors.any(|it| it.is(ErrorCode::NotController))
-        })?;
-        let what = format!("change the configuration of {}", title(&self.resource));
-        let answer = answers.into_values().next();
-        (answer.unwrap_or(Err(BrokerError::LEFT_OUT))).or_refused(what)
+                .map(|it| (it.resource.clone(), it.values.clone()));
+            let mut call = calls::alter_configs(&Vec::from_iter(changes), validate_only);
+            let condition =
+                (some[0].reverts).map(|it| (CONFIG_TAG, it.to_be_bytes().to_vec().into()));
+            call.request_mut().unknown_tagged_fields.extend(condition);
+            let told = client.call(target(&some[0].resource), &call)?;
+            let names = call.request().resources.iter();
+            Ok(in_order(names.map(|it| it.resource_name.as_str()), told))
+        })
     }
 }
 

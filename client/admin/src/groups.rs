@@ -14,10 +14,12 @@ mod streams;
 mod waiting;
 mod words;
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use chronik_client::{Client, ClientError, ClientResult, OrRefused, call_coordinator, described};
-use chronik_client_core::Target;
 use chronik_client_core::calls::{self, wire_group};
-use chronik_model::{ErrorCode, NodeId, TopicName};
+use chronik_client_core::{Target, is_transient};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, TopicName};
 use chronik_protocol::messages::DeleteGroupsRequest;
 use serde::Serialize;
 
@@ -26,7 +28,7 @@ pub use copies::{Copier, CopyOutcome, RecordCopy};
 pub use describe::{Group, GroupMember, Position, describe};
 pub use jobs::{ChangedJobs, JobAction, JobChange, Jobs};
 pub use lag::{GroupLag, Lags, lags};
-pub use offsets::{Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets, unread};
+pub use offsets::{Readers, Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets};
 pub(crate) use redrive::read_as;
 pub use redrive::{DeadLetter, DeadLetters, Redrive, Redriven, dead_letters};
 pub use reset::{Move, ResetTo, TopicSelection, reset, reset_each, reset_shared};
@@ -51,6 +53,12 @@ described! {
         /// The broker that has listed it.
         #[serde(skip)]
         pub coordinator: NodeId,
+    }
+}
+
+impl ListedGroup {
+    pub(crate) fn is_share(&self) -> bool {
+        self.r#type.as_deref() == Some(Group::SHARE)
     }
 }
 
@@ -84,8 +92,12 @@ pub fn list(client: &mut Client, states: &[String]) -> ClientResult<Vec<ListedGr
 /// # Errors
 /// Those of [`call_coordinator`].
 pub fn delete(client: &mut Client, groups: &[String]) -> ClientResult<Outcomes> {
-    let mut outcomes = Vec::new();
+    let (mut outcomes, mut told) = (Vec::new(), delete_listed(client, groups)?);
     for group in groups {
+        if let Some(code) = told.remove(group) {
+            outcomes.push(outcome("delete group", group, code, None));
+            continue;
+        }
         let request = DeleteGroupsRequest::default().with_groups_names(vec![wire_group(group)]);
         let answer = call_coordinator(client, group, &request, |answer| {
             answer.results.iter().map(|it| it.error_code).collect()
@@ -94,6 +106,32 @@ pub fn delete(client: &mut Client, groups: &[String]) -> ClientResult<Outcomes> 
         outcomes.extend(results.map(|it| outcome("delete group", group, it.error_code, None)));
     }
     Ok(outcomes)
+}
+
+/// Sends each coordinator one request for those of several groups that it lists. Returns the codes that are final.
+fn delete_listed(client: &mut Client, groups: &[String]) -> ClientResult<BTreeMap<String, i16>> {
+    let wanted: BTreeSet<_> = groups.iter().into_btree();
+    let listed = (wanted.len() > 1).then(|| list(client, &[]).ok());
+    let mut by_node: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for it in listed
+        .iter()
+        .flatten()
+        .flatten()
+        .filter(|it| wanted.contains(&it.group))
+    {
+        by_node
+            .entry(it.coordinator)
+            .or_default()
+            .push(wire_group(&it.group));
+    }
+    let mut codes = BTreeMap::new();
+    for (node, names) in by_node {
+        let request = DeleteGroupsRequest::default().with_groups_names(names);
+        let results = client.call(Target::Broker(node), &request)?.results;
+        let results = results.iter().filter(|it| !is_transient(it.error_code));
+        codes.extend(results.map(|it| (it.group_id.to_string(), it.error_code)));
+    }
+    Ok(codes)
 }
 
 /// Whether a group could be deleted now, permissions aside.

@@ -7,8 +7,10 @@ mod defaults;
 mod limits;
 mod settings;
 
+use std::collections::BTreeMap;
+
 use chronik_client::{Client, ClientError, ClientResult, IfMissing, calls, now_ms, plain};
-use chronik_model::{Form, TopicName, calendar};
+use chronik_model::{Form, IntoBTree, TopicName, calendar};
 
 use self::limits::Settings;
 pub(crate) use self::settings::{is_guarded, of_settings};
@@ -63,45 +65,45 @@ impl Losses {
         names: &[TopicName],
         count: i32,
     ) -> ClientResult<Self> {
-        let mut losses = Self::default();
-        for (name, settings) in names.iter().zip(Settings::read(client, names)?) {
-            let why = match settings.map(|it| it.has_policy("compact")) {
-                Some(true) => Some(
-                    "is compacted, and its keys move to other partitions: their old values stay, and no later value or tombstone removes them",
-                ),
-                Some(false) => None,
-                None => Some("may be compacted, and you may not read its settings"),
-            };
-            let mut reasons = Vec::from_iter(why.map(|it| format!("{name} {it}")));
-            reasons.extend(groups::ordered_backlogs(client, name)?.iter().map(|group| format!(
-                "{name} has jobs that are unfinished, waiting or not yet redriven for {group}: keys move to other partitions, where their new jobs pass the old ones"
-            )));
-            // Brokers list all groups only for who may describe the cluster. Apache Kafka has no order by key.
-            if client.ask_any(&calls::feature_level())?.is_some()
-                && !client.ask_any(&calls::may_describe_cluster())?
-            {
-                reasons.push(format!(
-                    "{name} may have jobs for a group with order by key that is hidden from you, as you lack Describe on the cluster: keys move to other partitions, where their new jobs pass the old ones"
-                ));
-            }
-            if reasons.is_empty() {
-                continue;
-            }
-            let checked = topics::add_partitions(client, std::slice::from_ref(name), count, true)?;
-            let is_refused = |error: &ClientError| !error.is_transient();
-            if checked
-                .iter()
-                .any(|it| it.1.as_ref().is_err_and(is_refused))
-            {
-                continue;
-            }
-            let leaders = leaders_of([&client.topic(name, IfMissing::Fail)?]);
-            let logs = Brokers::default().logs_with_retries(client, &leaders);
-            if records_in(&leaders, &logs) != Some(0) {
-                losses.reasons.extend(reasons);
-            }
+        let totals = Vec::from_iter(names.iter().map(|it| (it.clone(), count)));
+        let all = Self::of_growth(client, &totals)?.into_iter();
+        Ok(Self {
+            reasons: all.flat_map(|it| it.reasons).collect(),
+            ..Self::default()
+        })
+    }
+
+    /// The same for each topic alone, with a total of its own.
+    pub fn of_growth(client: &mut Client, totals: &[(TopicName, i32)]) -> ClientResult<Vec<Self>> {
+        if totals.is_empty() {
+            return Ok(Vec::new());
         }
-        Ok(losses)
+        let names = Vec::from_iter(totals.iter().map(|it| it.0.clone()));
+        let reasons = reasons_against_growth(client, &names)?;
+        let doubted = totals.iter().zip(&reasons).filter(|it| !it.1.is_empty());
+        let doubted = Vec::from_iter(doubted.map(|it| it.0.clone()));
+        let checked = doubted
+            .iter()
+            .zip(topics::grow_each(client, &doubted, true)?);
+        let allowed =
+            checked.filter(|it| it.1.as_ref().err().is_none_or(ClientError::is_transient));
+        let allowed = Vec::from_iter(allowed.map(|it| &it.0.0));
+        client.learn_topics(allowed.iter().copied())?;
+        let mut leaders = BTreeMap::new();
+        for name in allowed {
+            leaders.insert(name, leaders_of([&client.topic(name, IfMissing::Fail)?]));
+        }
+        let all = leaders.values().cloned().flatten().into_btree();
+        let logs = Brokers::default().logs_with_retries(client, &all);
+        let losses = names.iter().zip(reasons).map(|(name, reasons)| {
+            let has_records =
+                (leaders.get(name)).is_some_and(|it| records_in(it, &logs) != Some(0));
+            Self {
+                reasons: if has_records { reasons } else { Vec::new() },
+                ..Self::default()
+            }
+        });
+        Ok(losses.collect())
     }
 
     /// Whether the change is harmless.
@@ -180,6 +182,36 @@ impl Expiry {
             ),
         })
     }
+}
+
+/// For each topic, what more partitions would do to it if it had records.
+fn reasons_against_growth(
+    client: &mut Client,
+    names: &[TopicName],
+) -> ClientResult<Vec<Vec<String>>> {
+    let settings = Settings::read(client, names)?;
+    let backlogs = groups::ordered_backlogs(client, names)?;
+    // Brokers list all groups only for who may describe the cluster. Apache Kafka has no order by key.
+    let may_hide_groups = client.ask_any(&calls::feature_level())?.is_some()
+        && !client.ask_any(&calls::may_describe_cluster())?;
+    let all = names.iter().zip(settings).zip(backlogs).map(|((name, settings), groups)| {
+        let why = match settings.map(|it| it.has_policy("compact")) {
+            Some(true) => Some(
+                "is compacted, and its keys move to other partitions: their old values stay, and no later value or tombstone removes them",
+            ),
+            Some(false) => None,
+            None => Some("may be compacted, and you may not read its settings"),
+        };
+        let mut reasons = Vec::from_iter(why.map(|it| format!("{name} {it}")));
+        reasons.extend(groups.iter().map(|group| format!(
+            "{name} has jobs that are unfinished, waiting or not yet redriven for {group}: keys move to other partitions, where their new jobs pass the old ones"
+        )));
+        reasons.extend(may_hide_groups.then(|| format!(
+            "{name} may have jobs for a group with order by key that is hidden from you, as you lack Describe on the cluster: keys move to other partitions, where their new jobs pass the old ones"
+        )));
+        reasons
+    });
+    Ok(all.collect())
 }
 
 /// Counted in offsets. `None` unless every leader has told.

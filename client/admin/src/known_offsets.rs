@@ -1,38 +1,53 @@
-//! Offsets of partitions, asked for one topic at a time.
+//! Offsets of many partitions, with one request to each leader for each mark.
 
 use std::collections::BTreeMap;
 
-use chronik_client::{Client, ClientResult, IfMissing, list_offset, offsets_at_once};
-use chronik_model::{Offset, PartitionIndex, TopicName};
+use chronik_client::{Client, ClientResult, list_offset};
+use chronik_client_core::calls::PartitionName;
+use chronik_model::{IntoBTree, Offset, PartitionIndex, TopicName};
 
-/// Offsets for a command that needs those of many partitions. The first question about a topic is asked for all of them.
-#[derive(Debug, Default)]
-pub(crate) struct KnownOffsets(BTreeMap<(TopicName, i64), BTreeMap<PartitionIndex, Offset>>);
+use crate::brokers::{Brokers, Leaders};
+
+/// Offsets for a command that needs those of many partitions. The first question about a mark is asked for all of them.
+#[derive(Debug)]
+pub(crate) struct KnownOffsets {
+    leaders: Leaders,
+    brokers: Brokers,
+    told: BTreeMap<i64, BTreeMap<PartitionName, (i64, i64)>>,
+}
 
 impl KnownOffsets {
-    /// The same as [`list_offset`].
+    pub(crate) fn of(leaders: Leaders) -> Self {
+        Self {
+            leaders,
+            brokers: Brokers::default(),
+            told: BTreeMap::new(),
+        }
+    }
+
+    /// # Errors
+    /// Those of [`Client::call`].
+    pub(crate) fn of_partitions(
+        client: &mut Client,
+        names: &[PartitionName],
+    ) -> ClientResult<Self> {
+        client.learn_topics(names.iter().map(|it| &it.0))?;
+        let leaders = (names.iter()).map(|it| (it.clone(), client.known_leader(&it.0, it.1)));
+        Ok(Self::of(leaders.into_btree()))
+    }
+
+    /// The same as [`list_offset`], which finds out what is wrong with a partition whose leader has not told.
     pub(crate) fn require(
         &mut self,
         client: &mut Client,
         (name, index): (&TopicName, PartitionIndex),
         timestamp: i64,
     ) -> ClientResult<Offset> {
-        let found = self.get(client, (name, index), timestamp);
-        found.map_or_else(|| list_offset(client, name, index, timestamp), Ok)
-    }
-
-    /// `None` where [`list_offset`] has to find out what is wrong.
-    pub(crate) fn get(
-        &mut self,
-        client: &mut Client,
-        (name, index): (&TopicName, PartitionIndex),
-        timestamp: i64,
-    ) -> Option<Offset> {
-        let ask = || match client.topic(name, IfMissing::Fail) {
-            Ok(topic) => offsets_at_once(client, name, &topic.partitions, timestamp),
-            Err(_) => BTreeMap::new(),
-        };
-        let known = self.0.entry((name.clone(), timestamp)).or_insert_with(ask);
-        known.get(&index).copied()
+        let ask = || self.brokers.offsets(client, &self.leaders, timestamp);
+        let told = self.told.entry(timestamp).or_insert_with(ask);
+        match told.get(&(name.clone(), index)) {
+            Some((offset, _)) => Ok(Offset(*offset)),
+            None => list_offset(client, name, index, timestamp),
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! Administrative calls. They take and return plain structs, whose fields are the keys of the JSON that commands and console show.
 
 pub mod acls;
+mod batches;
 mod brokers;
 pub mod clients;
 pub mod configs;
@@ -26,11 +27,13 @@ use chronik_client_core::{Answer, Call, Target};
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::StrBytes;
 
+pub use batches::{AT_ONCE, Results};
+
 /// The name of each topic or group of a request, and what became of it.
 pub type Outcomes = Vec<(String, ClientResult<()>)>;
 
 /// Asks any broker, and again while the controller is moving. An error that `read` finds in the answer is a
-/// refusal to do `what`. All requests take one connection, so a user may change its own login in several steps.
+/// refusal to do `what`.
 fn settle<C: Call, T>(
     client: &mut Client,
     what: &str,

@@ -6,12 +6,14 @@ use std::fmt;
 
 use chronik_client::shape::Shape;
 use chronik_client::{Client, ClientError, ClientResult, KeyValue, described, parse_rate, plain};
-use chronik_client_core::calls;
+use chronik_client_core::calls::{self, QuotaEdits, QuotaEntity};
+use chronik_client_core::{Answer, Target, is_transient};
 use chronik_security::quotas::{EntityType, Key, Name};
 use serde::Serialize;
 use serde_json::Number;
 
 use super::{not_found, settle};
+use crate::batches::{Results, send_all};
 
 /// Whose quota: a name for `user`, for `client-id`, for both, or for `ip`. `None` is the default of its type.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -67,30 +69,30 @@ pub fn set(client: &mut Client, entity: &Entity, values: &[KeyValue]) -> ClientR
         let number = parse_value(key, value)
             .map_err(|why| ClientError::Usage(format!("{}={}: {why}", plain(key), plain(value))))?;
         quotas.extend(entity.quota(key, number));
-        changes.push((key.as_str(), Some(number)));
+        changes.push((key.clone(), Some(number)));
     }
-    alter(client, entity, &changes, false)?;
+    alter(client, &[(entity, &changes)], false)?
+        .into_iter()
+        .collect::<ClientResult<()>>()?;
     Ok(quotas)
 }
 
-/// Changes all these keys or none, or only asks whether the cluster would. A key without a value is removed.
+/// Changes all keys of an entity or none, or only asks whether the cluster would. The entities must differ.
 ///
 /// # Errors
-/// Those of [`Client::call`]; [`ClientError::Refused`] for a wrong key, or without AlterConfigs on the cluster.
+/// Those of [`Client::call`]. For each, [`ClientError::Refused`] for a wrong key, or without AlterConfigs on the cluster.
 pub fn alter(
     client: &mut Client,
-    entity: &Entity,
-    changes: &[(&str, Option<f64>)],
+    changes: &[(&Entity, &QuotaEdits)],
     validate_only: bool,
-) -> ClientResult<()> {
-    let mut call = calls::alter_quotas(&entity.0, changes);
-    call.request_mut().validate_only = validate_only;
-    settle(
-        client,
-        &format!("set the quotas of {entity}"),
-        &call,
-        identity,
-    )
+) -> Results {
+    let changes = Vec::from_iter(changes.iter().map(|it| (it.0.0.clone(), it.1.clone())));
+    let what = |it: &(QuotaEntity, _)| format!("set the quotas of {}", Entity(it.0.clone()));
+    send_all(client, &changes, what, is_transient, |client, some| {
+        let mut call = calls::alter_quotas(some);
+        call.request_mut().validate_only = validate_only;
+        client.call(Target::Any, &call)
+    })
 }
 
 /// The value of a key, per second. Rates of bytes may end in K, M or G.
@@ -149,9 +151,11 @@ pub fn delete_or_check(
     if dry_run {
         return Ok(old);
     }
-    let changes = Vec::from_iter(old.iter().map(|it| (it.key.as_str(), None)));
-    let call = calls::alter_quotas(&first.entity.0, &changes);
-    settle(client, &what, &call, identity)?;
+    let edits = Vec::from_iter(old.iter().map(|it| (it.key.clone(), None)));
+    let call = calls::alter_quotas(&[&(first.entity.0.clone(), edits)]);
+    settle(client, &what, &call, |it| {
+        it.into_iter().collect::<Answer>()
+    })?;
     Ok(old)
 }
 

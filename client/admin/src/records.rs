@@ -10,7 +10,7 @@ use chronik_status::config::DeletedRange;
 use serde::Serialize;
 
 use super::configs::{self, ConfigResource};
-use super::groups::{self, ResetTo, TopicSelection, Unread};
+use super::groups::{Readers, ResetTo, TopicSelection, Unread};
 use crate::known_offsets::KnownOffsets;
 
 /// What would be deleted. Its offsets are fixed, so records that arrive later stay.
@@ -25,6 +25,9 @@ pub struct Deletion {
     /// Those of `partitions`, in the same order.
     #[serde(skip)]
     pub names: Vec<PartitionName>,
+    /// The offsets of the groups that read them.
+    #[serde(skip)]
+    pub readers: Readers,
 }
 
 impl Deletion {
@@ -39,7 +42,8 @@ impl Deletion {
         before: ResetTo,
     ) -> ClientResult<Self> {
         let names = TopicSelection::resolve(client, topics)?;
-        let (mut known, mut partitions, now_ms) = (KnownOffsets::default(), Vec::new(), now_ms());
+        let mut known = KnownOffsets::of_partitions(client, &names)?;
+        let (mut partitions, now_ms) = (Vec::new(), now_ms());
         // A local time, a wrong year or a finer unit would delete everything.
         if matches!(before, ResetTo::Time(time_ms) if time_ms > now_ms) {
             return Err(ClientError::Usage(format!(
@@ -63,20 +67,31 @@ impl Deletion {
                 new_start: before.resolve(now_ms, None, offset_at)?.max(start).0,
             });
         }
-        let counts = partitions.iter().map(|it| it.new_start.abs_diff(it.start));
+        let readers = Readers::of(client, &partitions);
         Ok(Self {
-            records: counts.fold(0, u64::saturating_add),
-            unread: groups::unread(client, &partitions),
+            records: records_in(&partitions),
+            unread: readers.unread(&partitions),
             partitions,
             names,
+            readers,
         })
     }
 
     /// For people: how much it is, and who would miss it.
     pub fn summary(&self) -> Vec<String> {
-        let first = format!("\n{} to delete", count(self.records, "record"));
-        let unread = self.unread.lines().into_iter().map(|it| format!("  {it}"));
-        [first].into_iter().chain(unread).collect()
+        let mut lines = summary(self.records, &self.unread);
+        lines[0].insert(0, '\n');
+        lines
+    }
+
+    /// The same for each topic alone.
+    pub fn summaries(&self) -> BTreeMap<&str, Vec<String>> {
+        let topics = self.partitions.chunk_by(|a, b| a.topic == b.topic);
+        let topics = topics.map(|same| {
+            let lines = summary(records_in(same), &self.readers.unread(same));
+            (same[0].topic.as_str(), lines)
+        });
+        topics.into_btree()
     }
 
     /// Deletes. Each partition succeeds or fails on its own.
@@ -110,6 +125,17 @@ impl Deletion {
             error
         })
     }
+}
+
+fn records_in(ranges: &[DeletedRange]) -> u64 {
+    let counts = ranges.iter().map(|it| it.new_start.abs_diff(it.start));
+    counts.fold(0, u64::saturating_add)
+}
+
+fn summary(records: u64, unread: &Unread) -> Vec<String> {
+    let first = format!("{} to delete", count(records, "record"));
+    let unread = unread.lines().into_iter().map(|it| format!("  {it}"));
+    [first].into_iter().chain(unread).collect()
 }
 
 /// Foresees the broker's refusal for a topic that is only compacted, if the client may read its settings.

@@ -28,6 +28,9 @@ impl EnabledTable {
     /// # Errors
     /// Here and below: those of [`Client::call`].
     pub fn all_of(client: &mut Client, names: &[TopicName]) -> ClientResult<Vec<Self>> {
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
         let resources = Vec::from_iter(names.iter().cloned().map(ConfigResource::Topic));
         let mut answers = client.ask_any(&calls::describe_configs(
             &resources,
@@ -254,28 +257,30 @@ fn stop_of(status: Option<&TableStatus>) -> Option<&TableTrouble> {
     status?.trouble.as_ref().filter(|it| it.is_stopped)
 }
 
-/// Flushes the tables of these topics that it `concerns`. Returns the topics that may be changed, and why the others may not.
+/// Flushes the tables of these topics that it `concerns`. Says of each topic whether it may be changed.
 pub(crate) fn flush_before(
     client: &mut Client,
     names: &[TopicName],
     verb: &str,
     concerns: fn(&EnabledTable) -> bool,
-) -> ClientResult<(Vec<TopicName>, crate::Outcomes)> {
-    let mut refused = Vec::new();
+) -> crate::Results {
+    let mut refused = BTreeMap::new();
     for table in EnabledTable::all_of(client, names)? {
         if concerns(&table)
             && let Err(error) = table.flush_if_begun(client)
         {
-            let name = table.topic.to_string();
-            let advice = format!(
-                ". To go on without those records, first run: config set --topic {name} chronik.table.enable=false"
-            );
-            let error = ClientError::cannot(format!("{verb} {name}"), error).advising(advice);
-            refused.push((name, Err(error)));
+            refused.insert(table.topic, error.to_string());
         }
     }
-    let is_free = |name: &&TopicName| refused.iter().all(|it| it.0 != name.as_str());
-    Ok((names.iter().filter(is_free).cloned().collect(), refused))
+    let result = |name: &TopicName| {
+        let Some(why) = refused.get(name) else {
+            return Ok(());
+        };
+        Err(ClientError::cannot(format!("{verb} {name}"), why).advising(format!(
+            ". To go on without those records, first run: config set --topic {name} chronik.table.enable=false"
+        )))
+    };
+    Ok(names.iter().map(result).collect())
 }
 
 #[cfg(test)]

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client::{Client, ClientResult, KeyValue, OrRefused, list_offset, parse_setting};
-use chronik_client_core::calls::{self, EARLIEST, IfMissing, LATEST, Topic, wire_name};
-use chronik_client_core::{Answer, Call, Target};
+use chronik_client::{Client, ClientError, ClientResult, KeyValue, parse_setting};
+use chronik_client_core::calls::{
+    self, EARLIEST, IfMissing, LATEST, Topic, TopicLayout, wire_name,
+};
+use chronik_client_core::{Call, Target, check};
 use chronik_model::{ErrorCode, IntoBTree, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::messages::DeleteTopicsRequest;
@@ -15,6 +17,8 @@ use clap::Args;
 use super::groups::{ResetTo, TopicSelection};
 use super::records::Deletion;
 use super::{Outcomes, outcome};
+use crate::batches::{Results, after, has_moved, in_order, send_all};
+use crate::brokers::leaders_of;
 use crate::known_offsets::KnownOffsets;
 use crate::tables::{EnabledTable, flush_before};
 
@@ -37,39 +41,47 @@ pub struct NewTopic {
 /// # Errors
 /// Those of [`Client::call`].
 pub fn create(client: &mut Client, names: &[TopicName], new: &NewTopic) -> ClientResult<Outcomes> {
-    send_creation(client, names, new, false)
+    let topics = Vec::from_iter(names.iter().map(|it| (it, new)));
+    Ok(named(names, create_each(client, &topics, false)?))
 }
 
 /// Creates one topic, or only asks whether the cluster would.
 ///
 /// # Errors
-/// Those of [`Client::call`], and [`chronik_client::ClientError::Refused`].
+/// Those of [`Client::call`], and [`ClientError::Refused`].
 pub fn create_one(
     client: &mut Client,
     name: &TopicName,
     new: &NewTopic,
     validate_only: bool,
 ) -> ClientResult<()> {
-    let outcomes = send_creation(client, std::slice::from_ref(name), new, validate_only)?;
-    outcomes.into_iter().try_for_each(|it| it.1)
+    create_each(client, &[(name, new)], validate_only)?
+        .into_iter()
+        .collect()
 }
 
-fn send_creation(
+/// The same for topics that need not be alike.
+pub fn create_each(
     client: &mut Client,
-    names: &[TopicName],
-    new: &NewTopic,
+    topics: &[(&TopicName, &NewTopic)],
     validate_only: bool,
-) -> ClientResult<Outcomes> {
-    let configs = Vec::from_iter(new.config.iter().map(|it| (&*it.key, &*it.value)));
-    let timeout_ms = client.broker_timeout_ms();
-    let mut call = calls::create_topics(names, new.partitions, new.replicas, &configs, timeout_ms);
-    call.request_mut().validate_only = validate_only;
-    outcomes_of(client, &call, "create topic")
+) -> Results {
+    let what = |it: &(&TopicName, _)| format!("create topic {}", it.0);
+    send_all(client, topics, what, has_moved, |client, some| {
+        let layouts = some.iter().map(|(name, new)| TopicLayout {
+            name,
+            partitions: new.partitions,
+            replicas: new.replicas,
+            configs: Vec::from_iter(new.config.iter().map(|it| (&*it.key, &*it.value))),
+        });
+        let mut call = calls::create_topics(&Vec::from_iter(layouts), client.broker_timeout_ms());
+        call.request_mut().validate_only = validate_only;
+        let told = call_controller(client, &call)?;
+        Ok(in_order(some.iter().map(|it| it.0.as_str()), told))
+    })
 }
 
 /// Gives topics `count` partitions in all. With `dry_run` the controller only checks that.
-///
-/// An upsert table first gets the records so far, as below level 4 it could not tell later which record of a key is the newest.
 ///
 /// # Errors
 /// Those of [`Client::call`].
@@ -79,32 +91,28 @@ pub fn add_partitions(
     count: i32,
     dry_run: bool,
 ) -> ClientResult<Outcomes> {
-    let verb = "add partitions to topic";
-    let (names, mut outcomes) = match dry_run {
-        true => (names.to_vec(), Vec::new()),
-        false => flush_before(client, names, verb, EnabledTable::is_upsert)?,
-    };
-    if !names.is_empty() {
-        let call = calls::create_partitions(&names, count, dry_run, client.broker_timeout_ms());
-        outcomes.extend(outcomes_of(client, &call, verb)?);
-    }
-    Ok(outcomes)
+    let totals = Vec::from_iter(names.iter().map(|it| (it.clone(), count)));
+    Ok(named(names, grow_each(client, &totals, dry_run)?))
 }
 
-fn outcomes_of(
-    client: &mut Client,
-    call: &impl Call<Answer = Vec<(String, Answer)>>,
-    verb: &str,
-) -> ClientResult<Outcomes> {
-    let answers = call_controller(client, call, |answers| {
-        let errors = answers.iter().filter_map(|it| it.1.as_ref().err());
-        errors.map(|it| it.code).collect()
-    })?;
-    let outcomes = answers.into_iter().map(|(name, answer)| {
-        let outcome = answer.or_refused(format_args!("{verb} {name}"));
-        (name, outcome)
-    });
-    Ok(outcomes.collect())
+/// The same with a total for each topic.
+///
+/// An upsert table first gets the records so far, as below level 4 it could not tell later which record of a key is the newest.
+pub fn grow_each(client: &mut Client, totals: &[(TopicName, i32)], dry_run: bool) -> Results {
+    let verb = "add partitions to topic";
+    let names = Vec::from_iter(totals.iter().map(|it| it.0.clone()));
+    let flushed = match dry_run {
+        true => Vec::from_iter(names.iter().map(|_| Ok(()))),
+        false => flush_before(client, &names, verb, EnabledTable::is_upsert)?,
+    };
+    after(flushed, totals, |free| {
+        let what = |it: &(TopicName, i32)| format!("{verb} {}", it.0);
+        send_all(client, free, what, has_moved, |client, some| {
+            let call = calls::create_partitions(some, dry_run, client.broker_timeout_ms());
+            let told = call_controller(client, &call)?;
+            Ok(in_order(some.iter().map(|it| it.0.as_str()), told))
+        })
+    })
 }
 
 /// Deletes topics and their records, once their tables have these.
@@ -112,26 +120,30 @@ fn outcomes_of(
 /// # Errors
 /// Those of [`Client::call`].
 pub fn delete(client: &mut Client, names: &[TopicName]) -> ClientResult<Outcomes> {
-    let (names, refused) = flush_before(client, names, "delete topic", |_| true)?;
-    if names.is_empty() {
-        return Ok(refused);
-    }
-    let request = DeleteTopicsRequest::default()
-        .with_topic_names(names.iter().map(wire_name).collect())
-        .with_timeout_ms(client.broker_timeout_ms());
-    let answer = call_controller(client, &request, |answer| {
-        answer.responses.iter().map(|it| it.error_code).collect()
+    let send = |client: &mut Client, some: &[&TopicName]| {
+        let request = DeleteTopicsRequest::default()
+            .with_topic_names(some.iter().copied().map(wire_name).collect())
+            .with_timeout_ms(client.broker_timeout_ms());
+        let told = call_controller(client, &request)?.responses.into_iter();
+        let told = told.map(|it| {
+            let name = it.name.as_ref().map_or("", |name| name.as_str());
+            (
+                name.to_owned(),
+                check(it.error_code, it.error_message.as_deref()),
+            )
+        });
+        Ok(in_order(some.iter().map(|it| it.as_str()), told))
+    };
+    let flushed = flush_before(client, names, "delete topic", |_| true)?;
+    let what = |name: &TopicName| format!("delete topic {name}");
+    let results = after(flushed, names, |free| {
+        send_all(client, free, what, has_moved, send)
     })?;
-    let outcomes = answer.responses.iter().map(|it| {
-        let name = it.name.as_ref().map_or("", |name| name.as_str());
-        outcome(
-            "delete topic",
-            name,
-            it.error_code,
-            it.error_message.as_deref(),
-        )
-    });
-    Ok(outcomes.chain(refused).collect())
+    Ok(named(names, results))
+}
+
+fn named(names: &[TopicName], results: Vec<ClientResult<()>>) -> Outcomes {
+    names.iter().map(ToString::to_string).zip(results).collect()
 }
 
 /// Says which topics [`delete`] would find, and which records would go with them.
@@ -142,6 +154,7 @@ pub fn plan_deletion(
     client: &mut Client,
     names: &[TopicName],
 ) -> ClientResult<(Outcomes, Deletion)> {
+    client.learn_topics(names)?;
     let (mut outcomes, mut found) = (Vec::new(), Vec::new());
     for name in names {
         let code = if client.lacks_topic(name)? {
@@ -178,28 +191,28 @@ pub struct Log {
     pub bucket_bytes: Option<u64>,
 }
 
-/// One for each partition, in their order.
+/// For each topic, one for each partition in their order.
 ///
 /// # Errors
-/// Those of [`list_offset`].
-pub fn logs(client: &mut Client, topic: &Topic) -> ClientResult<Vec<Log>> {
-    let sizes = sizes(client, &[topic]).concat();
-    let mut known = KnownOffsets::default();
-    let mut offset = |index, time| match known.get(client, (&topic.name, index), time) {
-        Some(offset) => Ok(offset),
-        None => list_offset(client, &topic.name, index, time),
-    };
-    let mut logs = Vec::with_capacity(topic.partitions.len());
-    for (partition, bytes) in topic.partitions.iter().zip(sizes) {
-        let mut log = Log::default();
-        if partition.leader.is_some() {
-            log.start = Some(offset(partition.index, EARLIEST)?.0);
-            log.end = Some(offset(partition.index, LATEST)?.0);
-            log.bytes = bytes;
+/// Those of [`chronik_client::list_offset`].
+pub fn logs(client: &mut Client, topics: &[Topic]) -> ClientResult<Vec<Vec<Log>>> {
+    let sizes = sizes(client, &Vec::from_iter(topics));
+    let mut known = KnownOffsets::of(leaders_of(topics));
+    let mut all = Vec::with_capacity(topics.len());
+    for (topic, sizes) in topics.iter().zip(sizes) {
+        let mut logs = Vec::with_capacity(topic.partitions.len());
+        for (partition, bytes) in topic.partitions.iter().zip(sizes) {
+            let (mut log, name) = (Log::default(), (&topic.name, partition.index));
+            if partition.leader.is_some() {
+                log.start = Some(known.require(client, name, EARLIEST)?.0);
+                log.end = Some(known.require(client, name, LATEST)?.0);
+                log.bytes = bytes;
+            }
+            logs.push(log);
         }
-        logs.push(log);
+        all.push(logs);
     }
-    Ok(logs)
+    Ok(all)
 }
 
 /// What each partition of a tiered topic has in the bucket, in bytes. `None` from other servers, and without Describe on the cluster.
@@ -249,15 +262,9 @@ pub fn sizes(client: &mut Client, topics: &[&Topic]) -> Vec<Vec<Option<u64>>> {
     topics.iter().map(of_topic).collect()
 }
 
-/// Sends to the controller, and again while it is moving; `codes` are those of the answer.
-fn call_controller<C: Call>(
-    client: &mut Client,
-    request: &C,
-    codes: impl Fn(&C::Answer) -> Vec<i16>,
-) -> ClientResult<C::Answer> {
-    let has_moved = |outcome: &ClientResult<C::Answer>| match outcome {
-        Ok(answer) => codes(answer).contains(&ErrorCode::NotController.code()),
-        Err(error) => error.nothing_was_sent(),
-    };
-    client.call_with_retries(Target::Controller, request, has_moved)
+/// Sends to the controller, and again while it can not be reached.
+fn call_controller<C: Call>(client: &mut Client, request: &C) -> ClientResult<C::Answer> {
+    client.call_with_retries(Target::Controller, request, |outcome| {
+        outcome.as_ref().is_err_and(ClientError::nothing_was_sent)
+    })
 }

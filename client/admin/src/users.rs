@@ -2,11 +2,12 @@
 
 mod import;
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 
 use bytes::Bytes;
 use chronik_client::{Client, ClientError, ClientResult, described, plain};
-use chronik_client_core::check;
+use chronik_client_core::{Answer, BrokerError, Target, check, is_transient};
 use chronik_model::ErrorCode;
 use chronik_protocol::messages::alter_user_scram_credentials_request::{
     ScramCredentialDeletion, ScramCredentialUpsertion,
@@ -22,6 +23,7 @@ use serde::Serialize;
 
 use super::words::{Word, Words};
 use super::{not_found, settle, text};
+use crate::batches::{Results, send_all};
 
 pub use import::{Keys, check_import, check_keys, import, mechanisms_of};
 
@@ -139,7 +141,8 @@ pub fn delete_or_check(client: &mut Client, user: &str, dry_run: bool) -> Client
     if dry_run {
         return Ok(());
     }
-    old.iter().try_for_each(|it| remove(client, &what, it))
+    let edits = Vec::from_iter(old.iter().map(|it| removal(&what, it)));
+    alter(client, &[edits])?.into_iter().collect()
 }
 
 /// ACLs name a principal. Users and quotas take the bare name, and one with the type before it would match nobody.
@@ -186,7 +189,7 @@ fn store(
             "iterations must be from {least} to {most}"
         )));
     }
-    let mut stored = Vec::new();
+    let (mut stored, mut edits) = (Vec::new(), Vec::new());
     for hash in ScramHash::ALL {
         let mechanism = MECHANISMS.name(hash.code());
         let before = old.iter().find(|it| it.mechanism == mechanism);
@@ -204,35 +207,69 @@ fn store(
                 mechanism,
                 iterations,
             };
-            upsert(client, what, &new, password)?;
+            edits.push(upsertion(what, &new, password)?);
             stored.push(mechanism);
         }
     }
-    let mut others = old.iter().filter(|it| !stored.contains(&it.mechanism));
-    others.try_for_each(|it| remove(client, what, it))
+    let others = old.iter().filter(|it| !stored.contains(&it.mechanism));
+    edits.extend(others.map(|it| removal(what, it)));
+    alter(client, &[edits])?.into_iter().collect()
 }
 
-/// Stores one credential, and leaves the user's other one. `what` ends the word "cannot" in an error.
+/// Stores each user's password for these mechanisms, each with its iterations, and leaves other mechanisms.
 ///
 /// # Errors
-/// Those of [`Client::call`], and [`ClientError::Refused`] without Alter on the cluster.
-pub fn upsert(
+/// Those of [`Client::call`]. For each, [`ClientError::Refused`] without Alter on the cluster.
+pub fn store_passwords(
     client: &mut Client,
-    what: &str,
-    new: &Credential,
-    password: &str,
-) -> ClientResult<()> {
+    users: &[(&str, &BTreeMap<Word, u32>, &str)],
+) -> Results {
+    let mut all = Vec::with_capacity(users.len());
+    for &(user, mechanisms, password) in users {
+        let what = format!("set the password of user {}", plain(user));
+        let edits = mechanisms.iter().map(|(&mechanism, &iterations)| {
+            let new = Credential {
+                user: user.to_owned(),
+                mechanism,
+                iterations,
+            };
+            upsertion(&what, &new, password)
+        });
+        all.push(edits.collect::<ClientResult<_>>()?);
+    }
+    alter(client, &all)
+}
+
+/// Removes credentials of different users.
+///
+/// # Errors
+/// As [`store_passwords`].
+pub fn remove(client: &mut Client, old: &[&Credential]) -> Results {
+    let edits = |it: &&Credential| vec![removal(&format!("delete user {}", plain(&it.user)), it)];
+    alter(client, &Vec::from_iter(old.iter().map(edits)))
+}
+
+/// What one request says about one user.
+#[derive(Debug)]
+struct Edit {
+    user: String,
+    /// It ends the word "cannot" in an error.
+    what: String,
+    request: AlterUserScramCredentialsRequest,
+}
+
+fn upsertion(what: &str, new: &Credential, password: &str) -> ClientResult<Edit> {
     let what = format!("{what} for {}", new.mechanism);
     let hash = ScramHash::ALL
         .into_iter()
         .find(|it| it.code() == MECHANISMS.code(new.mechanism));
     let hash = hash.ok_or_else(|| ClientError::cannot(&what, "there is no such mechanism"))?;
-    let new = salted(hash, password, new.iterations)?.with_name(text(&new.user));
-    alter(
-        client,
-        &what,
-        &AlterUserScramCredentialsRequest::default().with_upsertions(vec![new]),
-    )
+    let upsertion = salted(hash, password, new.iterations)?.with_name(text(&new.user));
+    Ok(Edit {
+        user: new.user.clone(),
+        what,
+        request: AlterUserScramCredentialsRequest::default().with_upsertions(vec![upsertion]),
+    })
 }
 
 fn salted(
@@ -264,30 +301,51 @@ fn salted(
         .with_salted_password(salted.into()))
 }
 
-/// Removes one credential.
-///
-/// # Errors
-/// As [`upsert`].
-pub fn remove(client: &mut Client, what: &str, old: &Credential) -> ClientResult<()> {
+fn removal(what: &str, old: &Credential) -> Edit {
     let deletion = ScramCredentialDeletion::default()
         .with_name(text(&old.user))
         .with_mechanism(MECHANISMS.code(old.mechanism));
-    let request = AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]);
-    alter(client, &format!("{what} for {}", old.mechanism), &request)
+    Edit {
+        user: old.user.clone(),
+        what: format!("{what} for {}", old.mechanism),
+        request: AlterUserScramCredentialsRequest::default().with_deletions(vec![deletion]),
+    }
 }
 
-fn alter(
-    client: &mut Client,
-    what: &str,
-    request: &AlterUserScramCredentialsRequest,
-) -> ClientResult<()> {
-    settle(client, what, request, |answer| {
-        let results = answer.results.iter();
-        results
-            // A deletion may have taken effect in an attempt whose answer was lost.
-            .filter(|it| it.error_code != ErrorCode::ResourceNotFound.code())
-            .try_for_each(|it| check(it.error_code, it.error_message.as_deref()))
-    })
+/// Makes the edits of each user until one fails. A request takes one edit of a user, so it has the next of all.
+///
+/// All requests take one connection, so a user may change its own login in several steps.
+fn alter(client: &mut Client, users: &[Vec<Edit>]) -> Results {
+    let mut results = Vec::from_iter(users.iter().map(|_| Ok(())));
+    for turn in 0..users.iter().map(Vec::len).max().unwrap_or(0) {
+        let open = users.iter().zip(&mut results).filter(|it| it.1.is_ok());
+        let open = open.filter_map(|(edits, result)| Some((edits.get(turn)?, result)));
+        let (edits, open): (Vec<_>, Vec<_>) = open.unzip();
+        let told = send_all(client, &edits, |it| it.what.clone(), is_transient, send)?;
+        open.into_iter()
+            .zip(told)
+            .for_each(|(result, told)| *result = told);
+    }
+    Ok(results)
+}
+
+fn send(client: &mut Client, edits: &[&&Edit]) -> ClientResult<Vec<Answer>> {
+    let mut request = AlterUserScramCredentialsRequest::default();
+    for edit in edits {
+        request.deletions.extend_from_slice(&edit.request.deletions);
+        request
+            .upsertions
+            .extend_from_slice(&edit.request.upsertions);
+    }
+    let results = client.call(Target::Any, &request)?.results;
+    let answers = edits.iter().map(|edit| {
+        let own = results.iter().filter(|it| it.user.as_str() == edit.user);
+        own.clone().next().ok_or(BrokerError::LEFT_OUT)?;
+        // A deletion may have taken effect in an attempt whose answer was lost.
+        let mut own = own.filter(|it| it.error_code != ErrorCode::ResourceNotFound.code());
+        own.try_for_each(|it| check(it.error_code, it.error_message.as_deref()))
+    });
+    Ok(answers.collect())
 }
 
 #[cfg(test)]

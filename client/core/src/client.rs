@@ -180,6 +180,25 @@ impl<T: Transport> KafkaClient<T> {
         })
     }
 
+    /// Asks in one request for those of these topics that are not in memory, if they are several. [`Self::topic`] tells of errors.
+    pub async fn learn_topics(&self, mut names: Vec<&TopicName>) -> Result<(), T::Error> {
+        names.retain(|it| !self.routes.borrow().topics.contains_key(*it));
+        names.sort_unstable();
+        names.dedup();
+        if names.len() < 2 {
+            return Ok(());
+        }
+        let names = Vec::from_iter(names.into_iter().cloned());
+        let metadata = self.metadata(Some(&names), IfMissing::Fail).await?;
+        let topics = &mut self.routes.borrow_mut().topics;
+        for topic in metadata.topics {
+            if topic.error_code == ErrorCode::None.code() {
+                remember(topics, topic.name.clone(), topic);
+            }
+        }
+        Ok(())
+    }
+
     /// The leader of a partition, if it is in memory. Unlike [`Self::topic`], this does not copy all partitions.
     pub fn known_leader(&self, name: &TopicName, index: PartitionIndex) -> Option<NodeId> {
         self.routes

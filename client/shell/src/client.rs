@@ -288,6 +288,20 @@ impl Client {
         })
     }
 
+    /// Asks in one request for those of these topics that are not in memory.
+    ///
+    /// # Errors
+    /// Those of [`Self::call`], unless no broker could be asked: [`Self::leader`] waits for one.
+    pub fn learn_topics<'a>(
+        &mut self,
+        names: impl IntoIterator<Item = &'a TopicName>,
+    ) -> ClientResult<()> {
+        match block_on(self.0.learn_topics(Vec::from_iter(names))) {
+            Err(error) if error.is_nobody() => Ok(()),
+            learned => learned,
+        }
+    }
+
     /// Makes the next look at this topic ask the cluster: its leaders have moved.
     pub fn forget_topic(&mut self, name: &TopicName) {
         self.0.forget_topic(name);

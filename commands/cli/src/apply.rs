@@ -1,8 +1,10 @@
 //! `apply` and `export`: topics, users, ACLs, quotas and the settings of groups as YAML files.
 //!
 //! The files are read into a [`Wanted`], and the cluster into a [`Current`]. A pure function makes a plan of the two.
-//! The brokers validate the whole plan, as far as Kafka's protocol allows, before its first change is made.
+//! The brokers validate the whole plan, as far as Kafka's protocol allows, before its first change is made. Hundreds of changes share a
+//! request.
 
+mod batch;
 mod change;
 mod current;
 mod effects;
@@ -27,6 +29,7 @@ use chronik_client::{Client, ClientError, ClientResult, described, system};
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
+use self::batch::{Batch, batches};
 use self::change::{Change, Difference, Passwords};
 use self::current::Current;
 use self::effects::Effect;
@@ -34,7 +37,7 @@ pub(crate) use self::export::{ExportArgs, export};
 use self::mistakes::Mistakes;
 use self::plan::Plan;
 use self::wanted::Wanted;
-use crate::output::{Output, prefixed, tell};
+use crate::output::{Output, first_of, prefixed, tell};
 use crate::report::count;
 use crate::table::Table;
 
@@ -128,11 +131,10 @@ pub(crate) fn run(args: &ApplyArgs, client: &mut Client) -> ClientResult<Output>
     let mut missing = Vec::from_iter(plan.missing_flag(args));
     if !args.yes {
         let mut losses = Losses::default();
-        let examine = |it: &Change| {
-            losses.reasons.extend(it.losses(client)?);
+        each(&plan.changes, "examined", |batch, _| {
+            losses.reasons.extend(batch.losses(client)?);
             Ok(())
-        };
-        each(&plan.changes, "examined", examine).1?;
+        })?;
         missing.extend(losses.refusal());
     }
     if !missing.is_empty() && !args.dry_run {
@@ -142,42 +144,36 @@ pub(crate) fn run(args: &ApplyArgs, client: &mut Client) -> ClientResult<Output>
         )));
     }
     plan.notes.extend(missing);
-    for change in &plan.changes {
-        plan.notes.extend(change.warnings(client, args.dry_run));
-    }
-    let (done, outcome) = match args.dry_run {
-        true if plan.changes.is_empty() && plan.kept.is_empty() => (0, Ok(())),
-        true => (
-            plan.changes.len(),
-            Err(ClientError::No(
-                "the cluster differs from the files. Nothing was changed".to_owned(),
-            )),
-        ),
-        false => each(&plan.changes, "applied", |it| it.make(client, &passwords)),
+    let drafts = plan.changes.iter().map(|it| it.draft(args.dry_run));
+    let warnings = configs::warnings_of_each(client, drafts);
+    plan.notes.extend(warnings.concat());
+    let (mut effects, mut is_made) = (Vec::new(), vec![args.dry_run; plan.changes.len()]);
+    let outcome = match args.dry_run {
+        true if plan.changes.is_empty() && plan.kept.is_empty() => Ok(()),
+        true => {
+            each(&plan.changes, "examined", |batch, _| {
+                effects.extend(batch.effects(client));
+                Ok(())
+            })?;
+            let why = "the cluster differs from the files. Nothing was changed";
+            Err(ClientError::No(why.to_owned()))
+        }
+        false => each(&plan.changes, "applied", |batch, places| {
+            let results = batch.make(client, &passwords)?;
+            (places.iter().zip(&results)).for_each(|(at, it)| is_made[*at] = it.is_ok());
+            first_of(results.into_iter().filter_map(Result::err)).map_or(Ok(()), Err)
+        }),
     };
-    let differences = |changes: &[Change]| {
-        changes
-            .iter()
-            .flat_map(|it| it.differences(&current))
-            .collect()
-    };
-    let mut effects = Vec::new();
-    if args.dry_run {
-        let forecast = |it: &Change| {
-            effects.extend(Effect::of(it, client));
-            Ok(())
-        };
-        each(&plan.changes, "examined", forecast).1?;
-    }
+    let made = plan.changes.iter().zip(is_made).filter(|it| it.1);
     let applied = Applied {
         effects,
-        changes: differences(&plan.changes[..done]),
-        kept: differences(&plan.kept),
+        changes: made.flat_map(|it| it.0.differences(&current)).collect(),
+        kept: Vec::from_iter(plan.kept.iter().flat_map(|it| it.differences(&current))),
         notes: plan.notes,
     };
     let made = count(applied.changes.len(), "change");
     let summary = match &outcome {
-        Ok(()) if done == 0 => Some("Nothing to change.".to_owned()),
+        Ok(()) if plan.changes.is_empty() => Some("Nothing to change.".to_owned()),
         Ok(()) => Some(format!("Made {made}.")),
         Err(_) if args.dry_run => None,
         Err(_) => Some(format!(
@@ -210,28 +206,28 @@ fn checked_plan(
             password => passwords.extend(mistakes.note(password).map(|it| (name.to_owned(), it))),
         }
     }
-    let validate = |it: &Change| it.validate(client, &wanted, mistakes);
-    each(&plan.changes, "checked", validate).1?;
+    each(&plan.changes, "checked", |batch, _| {
+        batch.validate(client, &wanted, mistakes)
+    })?;
     Ok((current, plan, passwords))
 }
 
-/// Works until the first failure, and shows its progress. Returns how many changes have passed.
+/// Works on each batch, with the places of its changes, until one fails. Shows its progress.
 fn each(
     changes: &[Change],
     verb: &str,
-    mut work: impl FnMut(&Change) -> ClientResult<()>,
-) -> (usize, ClientResult<()>) {
-    let mut next_line = system::now() + PROGRESS_EVERY;
-    for (done, change) in changes.iter().enumerate() {
+    mut work: impl FnMut(&Batch<'_>, &[usize]) -> ClientResult<()>,
+) -> ClientResult<()> {
+    let (mut done, mut next_line) = (0, system::now() + PROGRESS_EVERY);
+    for places in batches(changes) {
         if system::now() >= next_line {
             tell(&format_args!("{verb} {done} of {} steps", changes.len()));
             next_line = system::now() + PROGRESS_EVERY;
         }
-        if let Err(error) = work(change) {
-            return (done, Err(error));
-        }
+        work(&Batch::of(places.iter().map(|it| &changes[*it])), &places)?;
+        done += places.len();
     }
-    (changes.len(), Ok(()))
+    Ok(())
 }
 
 impl Applied {

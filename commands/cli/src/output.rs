@@ -133,18 +133,23 @@ pub(crate) fn of_outcomes(
             (Err(error), _) => failures.push(error),
         }
     }
-    let more = failures.len().saturating_sub(1);
-    let failure = failures.into_iter().next().map(|first| match more {
-        0 => first,
-        _ => ClientError::Several {
-            first: Box::new(first),
-            more,
-        },
-    });
     let table = Table::new(&rows)
         .column(what, |(name, _)| name)
         .column("result", |(_, result)| result);
-    partly_done(table, failure)
+    partly_done(table, first_of(failures))
+}
+
+/// The first failure, which says how many others there are.
+pub(crate) fn first_of(failures: impl IntoIterator<Item = ClientError>) -> Option<ClientError> {
+    let mut failures = failures.into_iter();
+    let first = failures.next()?;
+    Some(match failures.count() {
+        0 => first,
+        more => ClientError::Several {
+            first: Box::new(first),
+            more,
+        },
+    })
 }
 
 /// The table of what was done, and then the failure. If nothing was done, the failure stands alone.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_admin::configs::{self, ConfigEntry, ConfigResource};
+use chronik_admin::configs::{self, ConfigEntry};
 use chronik_admin::guard::Losses;
 use chronik_admin::own_topics;
 use chronik_admin::partitions::PartitionSummary;
@@ -82,10 +82,8 @@ fn delete(args: &TopicDeleteArgs, client: &mut Client) -> ClientResult<Output> {
 fn alter(args: &TopicAlterArgs, client: &mut Client) -> ClientResult<Output> {
     if let Some(factor) = args.replicas {
         let output = set_replication_factor(client, &args.topics, factor.into(), args.manner)?;
-        for name in &args.topics {
-            let warnings = configs::warnings_of_replicas(client, name, factor.into());
-            warnings.iter().for_each(|it| warn(it));
-        }
+        let warnings = configs::warnings_of_replicas(client, &args.topics, factor.into());
+        warnings.iter().for_each(|it| warn(it));
         return Ok(output);
     }
     let count = args.partitions.expect("one of the two is required");
@@ -127,12 +125,15 @@ pub(crate) fn is_internal(topic: &Topic) -> bool {
 }
 
 fn describe(names: &[TopicName], client: &mut Client) -> ClientResult<Output> {
+    client.learn_topics(names)?;
+    let all = names.iter().map(|it| client.topic(it, IfMissing::Fail));
+    let all = all.collect::<ClientResult<Vec<_>>>()?;
+    let (logs, entries) = (
+        topics::logs(client, &all)?,
+        configs::of_topics(client, names)?,
+    );
     let mut described = Vec::with_capacity(names.len());
-    for name in names {
-        let topic = client.topic(name, IfMissing::Fail)?;
-        let mut logs = topics::logs(client, &topic)?;
-        let resource = ConfigResource::Topic(name.clone());
-        let mut entries = configs::entries(client, &resource, &[])?;
+    for ((topic, mut logs), mut entries) in all.into_iter().zip(logs).zip(entries) {
         entries.retain(ConfigEntry::is_set_on_topic);
         if entries.iter().any(|it| it.key == "remote.storage.enable") {
             let sizes = topics::bucket_bytes(client, &topic).unwrap_or_default();

@@ -29,6 +29,8 @@ pub enum Question {
     Risks(Option<Draft>),
     /// Who the caller is to ACLs. No request of Kafka tells that. The request need not name a resource.
     Principal,
+    /// Dry runs and drafts of topics and groups, up to [`MAX_QUESTIONS`]. Each dry run is about the resource at its place.
+    Each(Vec<Self>),
 }
 
 /// A change of settings, which need not have been made.
@@ -86,6 +88,8 @@ pub enum Answer {
         /// No ACL applies to it.
         is_super_user: bool,
     },
+    /// One for each question; `None` for one that has no answer.
+    Each(Vec<Option<Self>>),
 }
 
 /// What one request did to one key.
@@ -242,4 +246,6 @@ impl Answer {
 }
 
 /// More than a command line holds.
-const MAX_QUESTION_BYTES: usize = 256 << 10;
+pub const MAX_QUESTION_BYTES: usize = 256 << 10;
+/// In one [`Question::Each`].
+pub const MAX_QUESTIONS: usize = 500;

@@ -1,13 +1,16 @@
 //! The dry run of a change: every leader is asked about its own partitions, and the answers are added up.
 
-use chronik_client::{Client, ClientResult, plain};
+use std::collections::BTreeSet;
+
+use chronik_client::{Call, Client, ClientResult, calls, plain};
 use chronik_model::words::{count, size};
 use chronik_model::{IntoBTree, NodeId, calendar};
-use chronik_protocol::messages::DescribeConfigsResponse;
+use chronik_protocol::messages::describe_configs_response::DescribeConfigsResult;
 use chronik_status::config::{Answer, DataEffect, DryRun, KeyChange, Question};
 use serde_json::{Value, json};
 
-use super::{Alteration, ConfigResource, answer_in, question_about, target, words};
+use super::questions::{Asked, Told, ask_each};
+use super::{Alteration, ConfigResource, ask_broker, target, warnings_of_each, words};
 use crate::guard::{self, Losses};
 
 /// What a change would do.
@@ -17,6 +20,8 @@ pub struct Forecast {
     plan: DryRun,
     /// The brokers do not know the question, as Apache Kafka does not.
     is_unknown: bool,
+    /// The keys as other leaders see them, where that differs. One that returns to its default can have another value at each.
+    views: Vec<Vec<KeyChange>>,
     silent: Vec<Silent>,
     losses: Losses,
     /// See [`Alteration::warnings`].
@@ -32,66 +37,86 @@ struct Silent {
 }
 
 impl Forecast {
-    /// Asks about a change that the controller has found valid.
+    /// Asks about changes that the controller has found valid: any one, or several of different topics, or of different groups.
     ///
     /// # Errors
     /// The first broker that is asked does not answer. Others are only named.
-    pub(super) fn gather(alteration: &Alteration, client: &mut Client) -> ClientResult<Self> {
-        let (resource, values) = (&alteration.resource, &alteration.values);
-        let keys: Vec<String> = values.iter().map(|(key, _)| key.clone()).collect();
-        let request = question_about(
-            resource,
-            &keys,
-            &Question::DryRun(values.iter().cloned().into_btree()),
-        );
-        let response = client.call(target(resource), &request)?;
-        let Some(Answer::DryRun(mut plan)) = answer_in(&response) else {
-            let plan = keys_only(alteration, &response);
-            return Ok(Self {
-                losses: guard::of_settings(client, alteration, &plan)?,
-                plan,
-                // Log levels do nothing to records.
-                is_unknown: !matches!(resource, ConfigResource::BrokerLogger(_)),
-                silent: Vec::new(),
-                risks: Vec::new(),
-            });
+    pub fn of_each(client: &mut Client, alterations: &[&Alteration]) -> ClientResult<Vec<Self>> {
+        let Some(first) = alterations.first() else {
+            return Ok(Vec::new());
         };
-        let (mut silent, mut views) = (Vec::new(), Vec::new());
-        let first = plan.broker;
-        for (broker, partitions) in std::mem::take(&mut plan.leaders)
-            .into_iter()
-            .filter(|(it, _)| *it != first)
-        {
-            let answer = super::ask_broker(client, NodeId(broker), request.clone());
-            let reason = match answer.map(|it| answer_in(&it)) {
-                Ok(Some(Answer::DryRun(theirs))) if theirs.broker == broker => {
-                    // Brokers can have other defaults, so each knows best which of its partitions are concerned.
-                    let own = theirs.leaders.get(&broker).copied().unwrap_or(0);
-                    plan.partitions = plan
-                        .partitions
-                        .saturating_sub(partitions)
-                        .saturating_add(own);
-                    plan.effect.add(&theirs.effect);
-                    plan.deleted.extend(theirs.deleted);
-                    views.push(theirs.keys);
-                    continue;
-                }
-                Ok(_) => "it is away, does not know the topic, or makes no dry runs".to_owned(),
-                Err(error) => error.to_string(),
-            };
-            silent.push(Silent {
-                broker,
-                partitions,
-                reason,
-            });
+        let asked = Vec::from_iter(alterations.iter().map(|it| dry_run_of(it)));
+        let send = |client: &mut Client, request| client.call(target(&first.resource), &request);
+        let told = ask_each(client, &send, &Vec::from_iter(&asked))?;
+        let mut all = Vec::from_iter(
+            alterations
+                .iter()
+                .zip(told)
+                .map(|(it, told)| Self::new(it, told)),
+        );
+        let leaders = all.iter().flat_map(|it| it.plan.leaders.keys().copied());
+        for broker in leaders.into_btree::<BTreeSet<_>>() {
+            let is_led = |it: &Self| it.plan.leaders.contains_key(&broker);
+            let (led, asked): (Vec<_>, Vec<_>) =
+                all.iter_mut().zip(&asked).filter(|it| is_led(it.0)).unzip();
+            let send = |client: &mut Client, request| ask_broker(client, NodeId(broker), request);
+            let mut told = ask_each(client, &send, &asked).map(Vec::into_iter);
+            for forecast in led {
+                let told = told.as_mut().map_err(|it| it.to_string());
+                forecast.add(broker, told.map(|it| it.next()?.answer));
+            }
         }
-        Ok(Self {
-            losses: losses(client, alteration, &plan, views)?,
+        find_losses(client, alterations, &mut all)?;
+        let drafts = alterations.iter().zip(&all);
+        let drafts = drafts.map(|(it, forecast)| it.draft().filter(|_| !forecast.is_unknown));
+        let risks = warnings_of_each(client, drafts);
+        (all.iter_mut().zip(risks)).for_each(|(it, risks)| it.risks = risks);
+        Ok(all)
+    }
+
+    /// From the answer of the first broker. The leaders of its plan are those that have yet to be asked.
+    fn new(alteration: &Alteration, told: Told) -> Self {
+        let (plan, is_unknown) = if let Some(Answer::DryRun(mut plan)) = told.answer {
+            plan.leaders.remove(&plan.broker);
+            (plan, false)
+        } else {
+            // Log levels do nothing to records.
+            let is_unknown = !matches!(alteration.resource, ConfigResource::BrokerLogger(_));
+            (keys_only(alteration, told.described.as_ref()), is_unknown)
+        };
+        Self {
             plan,
-            is_unknown: false,
-            risks: alteration.warnings(client),
-            silent,
-        })
+            is_unknown,
+            views: Vec::new(),
+            silent: Vec::new(),
+            losses: Losses::default(),
+            risks: Vec::new(),
+        }
+    }
+
+    /// Adds what another leader has said, or why it has not.
+    fn add(&mut self, broker: i32, told: Result<Option<Answer>, String>) {
+        let plan = &mut self.plan;
+        let partitions = plan.leaders.remove(&broker).unwrap_or(0);
+        let reason = match told {
+            Ok(Some(Answer::DryRun(theirs))) if theirs.broker == broker => {
+                // Brokers can have other defaults, so each knows best which of its partitions are concerned.
+                let own = theirs.leaders.get(&broker).copied().unwrap_or(0);
+                plan.partitions = (plan.partitions.saturating_sub(partitions)).saturating_add(own);
+                plan.effect.add(&theirs.effect);
+                plan.deleted.extend(theirs.deleted);
+                self.views
+                    .extend(Some(theirs.keys).filter(|it| *it != plan.keys));
+                return;
+            }
+            Ok(_) => "it is away, does not know the topic, or makes no dry runs".to_owned(),
+            Err(reason) => reason,
+        };
+        self.silent.push(Silent {
+            broker,
+            partitions,
+            reason,
+        });
     }
 
     pub(super) fn into_losses(self) -> Losses {
@@ -227,32 +252,49 @@ impl Forecast {
     }
 }
 
-/// A key that returns to its default can have another value at each leader. `views` are the keys as the other leaders see them.
-fn losses(
+fn dry_run_of(
+    Alteration {
+        resource, values, ..
+    }: &Alteration,
+) -> Asked {
+    let keys = Vec::from_iter(values.iter().map(|(key, _)| key.clone()));
+    let call = calls::describe_configs(std::slice::from_ref(resource), &keys);
+    Asked {
+        resource: call.request().resources.first().cloned(),
+        question: Question::DryRun(values.iter().cloned().into_btree()),
+    }
+}
+
+/// A change is harmless only if it is so in the view of each leader.
+fn find_losses(
     client: &mut Client,
-    alteration: &Alteration,
-    plan: &DryRun,
-    views: Vec<Vec<KeyChange>>,
-) -> ClientResult<Losses> {
-    let mut losses = guard::of_settings(client, alteration, plan)?;
-    for keys in views.into_iter().filter(|it| *it != plan.keys) {
-        if losses.is_empty() {
-            losses = guard::of_settings(
-                client,
-                alteration,
-                &DryRun {
-                    keys,
-                    ..plan.clone()
-                },
-            )?;
+    alterations: &[&Alteration],
+    forecasts: &mut [Forecast],
+) -> ClientResult<()> {
+    let mut open = Vec::from_iter(alterations.iter().copied().zip(forecasts));
+    for round in 0_usize.. {
+        open.retain(|(_, it)| it.losses.is_empty() && round <= it.views.len());
+        if open.is_empty() {
+            break;
+        }
+        let plans = Vec::from_iter(open.iter().map(|(_, it)| {
+            let view = round.checked_sub(1).and_then(|at| it.views.get(at));
+            DryRun {
+                keys: view.unwrap_or(&it.plan.keys).clone(),
+                ..it.plan.clone()
+            }
+        }));
+        let changes = Vec::from_iter(open.iter().map(|it| it.0).zip(&plans));
+        for ((_, forecast), losses) in open.iter_mut().zip(guard::of_settings(client, &changes)?) {
+            forecast.losses = losses;
         }
     }
-    Ok(losses)
+    Ok(())
 }
 
 /// Of a broker that makes no dry runs. It does not tell the default to which a key returns.
-fn keys_only(alteration: &Alteration, response: &DescribeConfigsResponse) -> DryRun {
-    let described: Vec<_> = response.results.iter().flat_map(|it| &it.configs).collect();
+fn keys_only(alteration: &Alteration, described: Option<&DescribeConfigsResult>) -> DryRun {
+    let described: Vec<_> = described.iter().flat_map(|it| &it.configs).collect();
     let keys = alteration.values.iter().map(|(key, new)| {
         let config = described.iter().find(|it| it.name.as_str() == key);
         KeyChange {

@@ -7,78 +7,121 @@ use chronik_client_core::Target;
 use chronik_model::{IntoBTree, NodeId, TopicName};
 use chronik_status::config::{Answer, Caution, Draft, Question, Resource};
 
-use super::{Alteration, ConfigResource, answer_in, ask_broker, asking};
+use super::questions::{Asked, ask_each};
+use super::{Alteration, ConfigResource, ask_broker};
 use crate::topics::NewTopic;
 
 impl Alteration {
     /// What the change gives up, or asks for in vain. The answer is the same before and after it is made.
     pub fn warnings(&self, client: &mut Client) -> Vec<String> {
+        warnings_of_each(client, [self.draft()]).concat()
+    }
+
+    /// For [`warnings_of_each`]. `None` for a change that takes no promise away.
+    #[must_use]
+    pub fn draft(&self) -> Option<Draft> {
         let resource = match &self.resource {
             ConfigResource::Topic(name) => Resource::Topic(name.to_string()),
             ConfigResource::Broker(node) => Resource::Broker(Some(node.0)),
             ConfigResource::BrokerDefault => Resource::Broker(None),
             ConfigResource::Group(name) => Resource::Group(name.clone()),
-            ConfigResource::BrokerLogger(_) | ConfigResource::Subscription(_) => return Vec::new(),
+            ConfigResource::BrokerLogger(_) | ConfigResource::Subscription(_) => return None,
         };
-        let draft = Draft {
+        Some(Draft {
             resource,
             values: self.values.iter().cloned().into_btree(),
             replicas: None,
             is_new: false,
-        };
-        warnings(client, draft)
+        })
     }
 }
 
 impl NewTopic {
     /// What such a topic gives up, whether it exists by now or not.
     pub fn warnings(&self, client: &mut Client, name: &TopicName) -> Vec<String> {
+        warnings_of_each(client, [Some(self.draft(name))]).concat()
+    }
+
+    /// For [`warnings_of_each`].
+    #[must_use]
+    pub fn draft(&self, name: &TopicName) -> Draft {
         let values = self.config.iter();
         let values = values.map(|it| (it.key.clone(), Some(it.value.clone())));
-        let draft = Draft {
+        Draft {
             resource: Resource::Topic(name.to_string()),
             values: values.into_btree(),
             replicas: self.replicas.and_then(|it| it.try_into().ok()),
             is_new: true,
-        };
-        warnings(client, draft)
+        }
     }
 }
 
-/// What a topic gives up with so many replicas.
-pub fn warnings_of_replicas(client: &mut Client, name: &TopicName, replicas: usize) -> Vec<String> {
-    let draft = Draft {
+/// What topics give up with so many replicas.
+pub fn warnings_of_replicas(
+    client: &mut Client,
+    names: &[TopicName],
+    replicas: usize,
+) -> Vec<String> {
+    let drafts = names.iter().map(|name| Draft {
         resource: Resource::Topic(name.to_string()),
         values: std::collections::BTreeMap::new(),
         replicas: Some(replicas),
         is_new: false,
-    };
-    warnings(client, draft)
+    });
+    warnings_of_each(client, drafts.map(Some)).concat()
 }
 
 /// What the settings of one broker and of all topics give up; `None` if that broker does not say.
 pub fn cautions(client: &mut Client, node: NodeId) -> Option<Vec<Caution>> {
-    ask(client, Some(node), None)
+    ask(client, Some(node), vec![None]).pop()?
 }
 
-fn warnings(client: &mut Client, draft: Draft) -> Vec<String> {
-    let node = match draft.resource {
+/// What each change gives up. That of a broker must be the only one.
+pub fn warnings_of_each(
+    client: &mut Client,
+    drafts: impl IntoIterator<Item = Option<Draft>>,
+) -> Vec<Vec<String>> {
+    let drafts = Vec::from_iter(drafts);
+    let node = drafts.iter().flatten().find_map(|it| match it.resource {
         Resource::Broker(node) => node.map(NodeId),
         Resource::Topic(_) | Resource::Group(_) | Resource::Subscription(_) => None,
-    };
-    let cautions = ask(client, node, Some(draft)).unwrap_or_default();
-    let line = |it: &Caution| plain(&it.to_string()).into_owned();
-    cautions.iter().map(line).collect()
+    });
+    let asked = drafts.iter().filter(|it| it.is_some()).cloned();
+    let mut told = ask(client, node, asked.collect()).into_iter();
+    let lines = drafts.iter().map(|draft| {
+        let cautions = draft
+            .as_ref()
+            .and_then(|_| told.next()?)
+            .unwrap_or_default();
+        Vec::from_iter(
+            cautions
+                .iter()
+                .map(|it| plain(&it.to_string()).into_owned()),
+        )
+    });
+    lines.collect()
 }
 
-fn ask(client: &mut Client, node: Option<NodeId>, draft: Option<Draft>) -> Option<Vec<Caution>> {
-    let request = asking(&Question::Risks(draft));
-    let response = match node {
+/// One for each, or after an error nothing.
+fn ask(
+    client: &mut Client,
+    node: Option<NodeId>,
+    drafts: Vec<Option<Draft>>,
+) -> Vec<Option<Vec<Caution>>> {
+    let asked = Vec::from_iter(drafts.into_iter().map(|it| Asked {
+        resource: None,
+        question: Question::Risks(it),
+    }));
+    let send = |client: &mut Client, request| match node {
         Some(node) => ask_broker(client, node, request),
         None => client.call(Target::Controller, &request),
     };
-    let Answer::Risks { broker, cautions } = answer_in(&response.ok()?)? else {
-        return None;
-    };
-    node.is_none_or(|it| it.0 == broker).then_some(cautions)
+    let told = ask_each(client, &send, &Vec::from_iter(&asked));
+    let cautions = told.into_iter().flatten().map(|told| {
+        let Answer::Risks { broker, cautions } = told.answer? else {
+            return None;
+        };
+        node.is_none_or(|it| it.0 == broker).then_some(cautions)
+    });
+    cautions.collect()
 }

@@ -279,6 +279,7 @@ fn shared_positions(client: &mut Client, name: &str) -> ClientResult<Vec<(Positi
 /// Without the partitions that are gone, or that the client may not describe.
 fn leaders(client: &mut Client, positions: &[(Position, Progress)]) -> ClientResult<Leaders> {
     let names = Vec::from_iter(positions.iter().filter_map(|it| it.0.name()));
+    client.learn_topics(names.iter().map(|it| &it.0))?;
     let mut all = Leaders::new();
     for same in names.chunk_by(|a, b| a.0 == b.0) {
         match client.topic(&same[0].0, IfMissing::Fail) {

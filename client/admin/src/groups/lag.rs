@@ -19,7 +19,7 @@ use super::{Group, ListedGroup, shared, streams};
 use crate::brokers::{Brokers, Leaders, Logs};
 
 /// Only the offsets of so many groups are in memory at once.
-const GROUPS_PER_REQUEST: usize = 100;
+pub(super) const GROUPS_PER_REQUEST: usize = 100;
 
 described! {
     /// A group in a list, with its lag.

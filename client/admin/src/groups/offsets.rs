@@ -7,13 +7,15 @@ use chronik_client::{
     Client, ClientError, ClientResult, call_coordinator, check, parse_offset, parse_partition,
     parse_topic, plain,
 };
+use chronik_client_core::Target;
 use chronik_client_core::calls::{self, CommittedOffset};
 use chronik_model::IntoBTree;
 use chronik_model::words::count;
 use chronik_status::config::DeletedRange;
 use serde::Serialize;
 
-use super::{Committed, Group, TopicSelection, committed, describe, list, shared};
+use super::lag::GROUPS_PER_REQUEST;
+use super::{Committed, Group, ListedGroup, TopicSelection, committed, describe, list, shared};
 
 /// Most groups that the text of an [`Unread`] names. The JSON has all.
 const NAMED_GROUPS: usize = 10;
@@ -55,32 +57,95 @@ impl Unread {
     }
 }
 
-/// Compares the ranges with the offsets of all groups that the client may describe. A group reads a topic if it has committed in
-/// one of its partitions.
-pub fn unread(client: &mut Client, ranges: &[DeletedRange]) -> Unread {
-    let mut by_topic: BTreeMap<&str, Vec<_>> = BTreeMap::new();
-    for range in ranges.iter().filter(|it| it.start < it.new_start) {
-        by_topic.entry(&range.topic).or_default().push(range);
+/// What the groups that the client may describe have committed in some topics. A group reads a topic if it has committed in one
+/// of its partitions.
+#[derive(Debug, Default)]
+pub struct Readers {
+    /// By topic and group.
+    offsets: BTreeMap<String, BTreeMap<String, Vec<CommittedOffset>>>,
+    /// Why there may be more.
+    incomplete: Option<String>,
+}
+
+impl Readers {
+    /// Of the topics that lose records in these ranges.
+    pub fn of<'a>(client: &mut Client, ranges: impl IntoIterator<Item = &'a DeletedRange>) -> Self {
+        let ranges = ranges.into_iter().filter(|it| it.start < it.new_start);
+        let mut readers = Self {
+            offsets: (ranges.map(|it| (it.topic.clone(), BTreeMap::new()))).into_btree(),
+            incomplete: None,
+        };
+        if !readers.offsets.is_empty() {
+            readers.incomplete = readers.ask(client).err().map(|it| it.to_string());
+        }
+        readers
     }
-    if by_topic.is_empty() {
-        return Unread::default();
+
+    /// Who has not read these ranges, which are among those that it was made for.
+    #[must_use]
+    pub fn unread(&self, ranges: &[DeletedRange]) -> Unread {
+        let mut by_topic: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for range in ranges.iter().filter(|it| it.start < it.new_start) {
+            by_topic.entry(&range.topic).or_default().push(range);
+        }
+        let mut by_group: BTreeMap<&String, u64> = BTreeMap::new();
+        for (topic, ranges) in &by_topic {
+            for (group, offsets) in self.offsets.get(*topic).into_iter().flatten() {
+                let records = by_group.entry(group).or_default();
+                *records = records.saturating_add(missed(ranges, offsets));
+            }
+        }
+        let behind = by_group.into_iter().filter(|it| it.1 > 0);
+        let mut groups = Vec::from_iter(behind.map(|(group, records)| UnreadByGroup {
+            group: group.clone(),
+            records,
+        }));
+        groups.sort_by_key(|it| Reverse(it.records));
+        let incomplete = self.incomplete.clone().filter(|_| !by_topic.is_empty());
+        Unread { groups, incomplete }
     }
-    let mut groups = Vec::new();
-    let asked = list(client, &[]).and_then(|all| {
-        all.into_iter().try_for_each(|it| {
-            let (is_share, group) = (it.r#type.as_deref() == Some(Group::SHARE), it.group);
-            let offsets = offsets_of(client, &group, is_share)?;
-            let topics = offsets.chunk_by(|a, b| a.topic == b.topic);
-            let counts =
-                topics.filter_map(|same| Some(missed(by_topic.get(&*same[0].topic)?, same)));
-            let records = counts.fold(0, u64::saturating_add);
-            groups.extend((records > 0).then_some(UnreadByGroup { group, records }));
-            Ok(())
-        })
-    });
-    groups.sort_by_key(|it| Reverse(it.records));
-    let incomplete = asked.err().map(|it| it.to_string());
-    Unread { groups, incomplete }
+
+    fn ask(&mut self, client: &mut Client) -> ClientResult<()> {
+        let mut all = list(client, &[])?;
+        all.sort_by_key(|it| it.coordinator);
+        let alike = all.chunk_by(|a, b| a.coordinator == b.coordinator);
+        for batch in alike.flat_map(|it| it.chunks(GROUPS_PER_REQUEST)) {
+            let mut told = committed_at_once(client, batch);
+            for listed in batch {
+                let offsets = match told.remove(&listed.group) {
+                    Some(offsets) => offsets,
+                    None => offsets_of(client, &listed.group, listed.is_share())?,
+                };
+                self.add(&listed.group, offsets);
+            }
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, group: &str, offsets: Vec<CommittedOffset>) {
+        for offset in offsets {
+            if let Some(groups) = self.offsets.get_mut(&offset.topic) {
+                groups.entry(group.to_owned()).or_default().push(offset);
+            }
+        }
+    }
+}
+
+/// The offsets of groups of one coordinator, without a second attempt. Share groups and those with an error are left out.
+fn committed_at_once(
+    client: &mut Client,
+    groups: &[ListedGroup],
+) -> BTreeMap<String, Vec<CommittedOffset>> {
+    let ids = groups.iter().filter(|it| !it.is_share());
+    let ids = Vec::from_iter(ids.map(|it| it.group.clone()));
+    let Some(first) = groups.first().filter(|_| !ids.is_empty()) else {
+        return BTreeMap::new();
+    };
+    let node = Target::Broker(first.coordinator);
+    let calls = client.by_versions(&node, |it| calls::fetch_offsets_of_groups(it, &ids, false));
+    let answers = (calls.iter().flatten()).map_while(|it| client.call(node.clone(), it).ok());
+    let told = answers.flatten();
+    (told.filter_map(|(group, it)| Some((group, it.committed().ok()?)))).into_btree()
 }
 
 /// The offsets of a group in these topics, or without any in all.

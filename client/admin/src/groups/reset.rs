@@ -137,6 +137,7 @@ impl TopicSelection {
     /// # Errors
     /// Those of [`Client::topic`], and [`ClientError::Usage`] for a partition that is not there.
     pub fn resolve(client: &mut Client, all: &[Self]) -> ClientResult<Vec<PartitionName>> {
+        client.learn_topics(all.iter().map(|it| &it.topic))?;
         let mut selected = Vec::new();
         for Self { topic, partitions } in all {
             let known = client.topic(topic, IfMissing::Fail)?;
@@ -331,7 +332,8 @@ fn plan(
     // One time for all partitions.
     let now_ms = now_ms();
     let mut moves = Vec::with_capacity(targets.len());
-    let mut known = KnownOffsets::default();
+    let names = Vec::from_iter(targets.iter().map(|it| it.0.clone()));
+    let mut known = KnownOffsets::of_partitions(client, &names)?;
     for ((topic, partition), to) in targets {
         let place =
             offsets.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic, partition.0)));

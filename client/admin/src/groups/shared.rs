@@ -278,26 +278,38 @@ pub(super) fn has_delay(client: &mut Client, group: &str, partitions: &[(i64, St
             .is_ok_and(|it| it.is_some_and(|it| it != "-1"))
 }
 
-/// For people: the share groups with order by key that may still run records of a topic, and those that may be such.
+/// For people, and for each topic: the share groups with order by key that may still run its records, and those that may be such.
 pub(crate) fn ordered_backlogs(
     client: &mut Client,
-    topic: &TopicName,
-) -> ClientResult<Vec<String>> {
-    let (all, mut found) = (super::list(client, &[])?.into_iter(), Vec::new());
-    for listed in all.filter(|it| it.r#type.as_deref() == Some(Group::SHARE)) {
+    topics: &[TopicName],
+) -> ClientResult<Vec<Vec<String>>> {
+    let mut found = vec![Vec::new(); topics.len()];
+    for listed in super::list(client, &[])?.iter().filter(|it| it.is_share()) {
         let group = &listed.group;
-        let is_ordered = starts(client, group).and_then(|all| {
-            let mut own = all.iter().filter(|it| it.0.topic == *topic).peekable();
-            Ok(own.peek().is_some()
-                && setting(client, group, "chronik.share.order")?.is_some_and(|it| it == "key")
-                && (own.any(|(_, (lag, stored))| *lag != 0 || stored.waiting > 0)
-                    || may_redrive(client, group, topic)?))
+        // The topics that it reads, each with whether it has records left there. `None` for what is not told.
+        let backlogs = starts(client, group).ok().map(|all| {
+            let mut backlogs: BTreeMap<TopicName, bool> = BTreeMap::new();
+            for (start, (lag, stored)) in all {
+                *backlogs.entry(start.topic).or_default() |= lag != 0 || stored.waiting > 0;
+            }
+            backlogs
         });
-        found.extend(match is_ordered {
-            Ok(true) => Some(format!("group {group}, which has order by key")),
-            Ok(false) => None,
-            Err(_) => Some(format!("group {group}, which may have order by key")),
-        });
+        let mut order = None;
+        let mut is_ordered = |topic: &TopicName| {
+            let Some(&has_backlog) = backlogs.as_ref()?.get(topic) else {
+                return Some(false);
+            };
+            let ask = || setting(client, group, "chronik.share.order").ok();
+            let is_by_key = order.get_or_insert_with(ask).as_ref()?.as_deref() == Some("key");
+            Some(is_by_key && (has_backlog || may_redrive(client, group, topic).ok()?))
+        };
+        for (topic, found) in topics.iter().zip(&mut found) {
+            found.extend(match is_ordered(topic) {
+                Some(true) => Some(format!("group {group}, which has order by key")),
+                Some(false) => None,
+                None => Some(format!("group {group}, which may have order by key")),
+            });
+        }
     }
     Ok(found)
 }

@@ -6,8 +6,8 @@ use chronik_client::{Client, ClientResult};
 use chronik_client_core::calls::{self, ConfigResource, ConfigValues};
 use chronik_model::TopicName;
 
-/// Topics whose settings one request asks for.
-const AT_ONCE: usize = 200;
+use crate::AT_ONCE;
+
 const HOLD: &str = "chronik.retention.hold.offsets";
 
 /// The keys for which [`Settings::harm`] can find any.

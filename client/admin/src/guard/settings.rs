@@ -1,16 +1,19 @@
 //! What a change of settings does to the records of each topic that it reaches.
 
+use std::collections::BTreeMap;
+
+use chronik_client::calls::PartitionName;
 use chronik_client::{Client, ClientResult, IfMissing, Topic, now_ms};
 use chronik_model::config::{ConfigKey, topic_key};
 use chronik_model::words::size;
-use chronik_model::{TopicName, calendar};
+use chronik_model::{IntoBTree, TopicName, calendar};
 use chronik_status::config::{DeletedRange, DryRun};
 
 use super::limits::{Harm, KEYS, Settings};
 use super::{Losses, defaults, records_in};
 use crate::brokers::{Brokers, Leaders, Logs, leaders_of};
 use crate::configs::{Alteration, ConfigResource, words};
-use crate::groups::{self, Group};
+use crate::groups::{self, ListedGroup, Readers, Unread};
 
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
 
@@ -19,6 +22,18 @@ struct Edit {
     key: &'static str,
     old: Option<String>,
     new: Option<String>,
+}
+
+/// One change, and what is known of it so far.
+struct Case<'a> {
+    plan: &'a DryRun,
+    /// Whether it changes a topic, and not what topics inherit.
+    is_own: bool,
+    edits: Vec<Edit>,
+    /// The topics that the edits may reach.
+    names: Vec<TopicName>,
+    harmed: Vec<Harmed>,
+    losses: Losses,
 }
 
 /// A topic that keeps less after the change.
@@ -38,64 +53,162 @@ pub(crate) fn is_guarded(alteration: &Alteration) -> bool {
     })
 }
 
-/// `plan` has the values that count after the change, and what the next check of retention would delete.
+/// What each change destroys. Its plan has the values that count after it, and what the next check of retention would delete.
 ///
 /// # Errors
 /// Those of [`Client::call`].
 pub(crate) fn of_settings(
     client: &mut Client,
-    alteration: &Alteration,
-    plan: &DryRun,
-) -> ClientResult<Losses> {
-    let (resource, mut losses) = (&alteration.resource, Losses::default());
-    losses.reasons.extend(of_offsets(client, plan));
-    let edits = edits(client, alteration, plan);
-    if edits.is_empty() {
-        return Ok(losses);
+    changes: &[(&Alteration, &DryRun)],
+) -> ClientResult<Vec<Losses>> {
+    let mut cases = Vec::with_capacity(changes.len());
+    for (alteration, plan) in changes {
+        cases.push(Case::new(client, alteration, plan)?);
     }
-    let harmed = harmed(client, (resource, plan), &edits, &mut losses.reasons)?;
-    let (mut brokers, mut leaders) = (Brokers::default(), Leaders::new());
-    leaders.extend(harmed.iter().flat_map(|it| it.leaders.clone()));
+    let names = Vec::from_iter(cases.iter().flat_map(|it| it.names.iter().cloned()));
+    let mut settings = Settings::read(client, &names)?.into_iter();
+    client.learn_topics(&names)?;
+    for case in &mut cases {
+        case.find_harm(client, &mut settings);
+    }
+    let mut brokers = Brokers::default();
+    let harmed = cases.iter().flat_map(|it| &it.harmed);
+    let leaders = harmed.flat_map(|it| it.leaders.clone()).into_btree();
     let logs = brokers.logs_with_retries(client, &leaders);
-    let (mut ranges, mut last_ms) = (plan.deleted.clone(), Vec::new());
-    for mut topic in harmed {
-        let records = records_in(&topic.leaders, &logs);
-        if records == Some(0) {
-            continue;
-        }
+    let mut expiring = Leaders::new();
+    for topic in cases.iter_mut().flat_map(|it| &mut it.harmed) {
         (topic.leaders).retain(|name, _| logs.get(name).is_none_or(|it| !it.is_empty()));
-        let mut by_ms = None;
-        if let Some(Harm::Expires(age_ms)) =
-            topic.harm.iter().find(|it| matches!(it, Harm::Expires(_)))
-        {
-            let newest_ms = brokers.newest_ms(client, &topic.leaders);
-            let end = |it: &DeletedRange| (it.topic.clone(), it.partition, it.new_start);
-            let goes = |all: &DeletedRange| plan.deleted.iter().any(|it| end(it) == end(all));
-            let goes_at_once = topic.ranges(&logs).iter().all(goes);
-            by_ms = newest_ms.zip(*age_ms).map(|(at, age)| {
-                // What is too old and yet stays counts from its arrival, which no broker tells.
-                let is_backfill = !goes_at_once && at.saturating_add(age) <= now_ms();
-                if is_backfill { now_ms() } else { at }.saturating_add(age)
-            });
-            last_ms.push(by_ms);
-            ranges.retain(|it| it.topic != topic.name.as_str());
-            ranges.extend(topic.ranges(&logs));
-            losses.expiring_records = losses.expiring_records.saturating_add(records.unwrap_or(0));
+        if topic.age_ms().is_some() {
+            expiring.extend(topic.leaders.clone());
         }
-        losses.reasons.extend(topic.reasons(records, by_ms));
     }
-    if losses.is_empty() && plan.effect.loses_records() {
-        let reason = "the brokers would delete or compact records that stay without the change";
-        losses.reasons.push(reason.to_owned());
+    let newest_ms = brokers.newest_ms(client, &expiring);
+    let ranges = Vec::from_iter(cases.iter_mut().map(|it| it.judge(&logs, &newest_ms)));
+    let readers = Readers::of(client, ranges.iter().flatten());
+    let all = cases.into_iter().zip(&ranges);
+    Ok(all
+        .map(|(case, it)| case.into_losses(readers.unread(it)))
+        .collect())
+}
+
+impl<'a> Case<'a> {
+    fn new(client: &mut Client, alteration: &Alteration, plan: &'a DryRun) -> ClientResult<Self> {
+        let mut losses = Losses::default();
+        losses.reasons.extend(of_offsets(client, plan));
+        let edits = edits(client, alteration, plan);
+        let names = match &alteration.resource {
+            _ if edits.is_empty() => Vec::new(),
+            ConfigResource::Topic(name) => vec![name.clone()],
+            ConfigResource::Broker(_)
+            | ConfigResource::BrokerDefault
+            | ConfigResource::BrokerLogger(_)
+            | ConfigResource::Group(_)
+            | ConfigResource::Subscription(_) => {
+                Vec::from_iter(client.all_topics()?.into_iter().map(|it| it.name))
+            }
+        };
+        Ok(Self {
+            plan,
+            is_own: matches!(alteration.resource, ConfigResource::Topic(_)),
+            edits,
+            names,
+            harmed: Vec::new(),
+            losses,
+        })
     }
-    let last_ms: Option<Vec<i64>> = last_ms.into_iter().collect();
-    losses.expiring_by_ms = last_ms.and_then(|it| it.into_iter().max());
-    losses.unread = groups::unread(client, &ranges);
-    // No broker names the offsets of a topic whose settings the client may not read.
-    if (plan.deleted.len() as u64) < plan.effect.deleting_partitions {
-        losses.unread.incomplete = Some("the brokers do not name all partitions".to_owned());
+
+    /// Takes the settings of its topics from `settings`. Topics about which nothing can be learned are a reason of their own.
+    fn find_harm(
+        &mut self,
+        client: &mut Client,
+        settings: &mut impl Iterator<Item = Option<Settings>>,
+    ) {
+        let (is_own, edits) = (self.is_own, &self.edits);
+        let (mut reached, mut is_any_hidden) = (0, false);
+        for (name, old) in self.names.iter().zip(settings) {
+            let Some(old) = old else {
+                is_any_hidden = true;
+                continue;
+            };
+            let own = Vec::from_iter(edits.iter().filter(|it| is_own || old.inherits(it.key)));
+            let mut new = old.clone();
+            own.iter().for_each(|it| new.set(it.key, it.new.as_deref()));
+            let harm = old.harm(&new);
+            if own.is_empty() || (is_own && harm.is_empty()) {
+                continue;
+            }
+            // Without Describe on it, a topic's records can not be counted.
+            let Ok(topic) = client.topic(name, IfMissing::Fail) else {
+                is_any_hidden = true;
+                continue;
+            };
+            reached += topic.partitions.len() as u64;
+            (self.harmed).extend((!harm.is_empty()).then(|| Harmed::new(&topic, &old, harm)));
+        }
+        if (is_any_hidden || (!is_own && reached < self.plan.partitions)) && may_harm_any(edits) {
+            let reason = "records may go sooner in a topic that you may not describe";
+            self.losses.reasons.push(reason.to_owned());
+        }
     }
-    Ok(losses)
+
+    /// Adds the reasons of the harmed topics that have records. Returns the offsets that go.
+    fn judge(
+        &mut self,
+        logs: &Logs,
+        newest_ms: &BTreeMap<PartitionName, i64>,
+    ) -> Vec<DeletedRange> {
+        let (plan, losses) = (self.plan, &mut self.losses);
+        if self.edits.is_empty() {
+            return Vec::new();
+        }
+        let (mut ranges, mut last_ms) = (plan.deleted.clone(), Vec::new());
+        for topic in &self.harmed {
+            let records = records_in(&topic.leaders, logs);
+            if records == Some(0) {
+                continue;
+            }
+            let mut by_ms = None;
+            if let Some(age_ms) = topic.age_ms() {
+                let times = topic.leaders.keys().map(|it| newest_ms.get(it).copied());
+                let newest_ms = times
+                    .collect::<Option<Vec<_>>>()
+                    .and_then(|it| it.into_iter().max());
+                let end = |it: &DeletedRange| (it.topic.clone(), it.partition, it.new_start);
+                let goes = |all: &DeletedRange| plan.deleted.iter().any(|it| end(it) == end(all));
+                let goes_at_once = topic.ranges(logs).iter().all(goes);
+                by_ms = newest_ms.zip(age_ms).map(|(at, age)| {
+                    // What is too old and yet stays counts from its arrival, which no broker tells.
+                    let is_backfill = !goes_at_once && at.saturating_add(age) <= now_ms();
+                    if is_backfill { now_ms() } else { at }.saturating_add(age)
+                });
+                last_ms.push(by_ms);
+                ranges.retain(|it| it.topic != topic.name.as_str());
+                ranges.extend(topic.ranges(logs));
+                losses.expiring_records =
+                    losses.expiring_records.saturating_add(records.unwrap_or(0));
+            }
+            losses.reasons.extend(topic.reasons(records, by_ms));
+        }
+        if losses.is_empty() && plan.effect.loses_records() {
+            let reason = "the brokers would delete or compact records that stay without the change";
+            losses.reasons.push(reason.to_owned());
+        }
+        let last_ms: Option<Vec<i64>> = last_ms.into_iter().collect();
+        losses.expiring_by_ms = last_ms.and_then(|it| it.into_iter().max());
+        ranges
+    }
+
+    fn into_losses(self, mut unread: Unread) -> Losses {
+        // No broker names the offsets of a topic whose settings the client may not read.
+        let named = self.plan.deleted.len() as u64;
+        if !self.edits.is_empty() && named < self.plan.effect.deleting_partitions {
+            unread.incomplete = Some("the brokers do not name all partitions".to_owned());
+        }
+        Losses {
+            unread,
+            ..self.losses
+        }
+    }
 }
 
 /// A group that has lost its offsets skips records, or reads them again.
@@ -106,10 +219,7 @@ fn of_offsets(client: &mut Client, plan: &DryRun) -> Option<String> {
     let (old, new) = both.filter(|(old, new)| new < old)?;
     let [old, new] = [old, new].map(|it| words::time(it.saturating_mul(60_000)));
     let listed = groups::list(client, &[]).ok();
-    let has_none = listed.is_some_and(|all| {
-        all.iter()
-            .all(|it| it.r#type.as_deref() == Some(Group::SHARE))
-    });
+    let has_none = listed.is_some_and(|all| all.iter().all(ListedGroup::is_share));
     (!has_none)
         .then(|| format!("groups without members lose their offsets after {new} instead of {old}"))
 }
@@ -155,52 +265,6 @@ fn edits(client: &mut Client, alteration: &Alteration, plan: &DryRun) -> Vec<Edi
     edits.collect()
 }
 
-/// Topics about which nothing can be learned are added to `reasons`.
-fn harmed(
-    client: &mut Client,
-    (resource, plan): (&ConfigResource, &DryRun),
-    edits: &[Edit],
-    reasons: &mut Vec<String>,
-) -> ClientResult<Vec<Harmed>> {
-    let is_own = matches!(resource, ConfigResource::Topic(_));
-    let names = match resource {
-        ConfigResource::Topic(name) => vec![name.clone()],
-        ConfigResource::Broker(_)
-        | ConfigResource::BrokerDefault
-        | ConfigResource::BrokerLogger(_)
-        | ConfigResource::Group(_)
-        | ConfigResource::Subscription(_) => {
-            Vec::from_iter(client.all_topics()?.into_iter().map(|it| it.name))
-        }
-    };
-    let (mut harmed, mut reached, mut is_any_hidden) = (Vec::new(), 0, false);
-    for (name, old) in names.iter().zip(Settings::read(client, &names)?) {
-        let Some(old) = old else {
-            is_any_hidden = true;
-            continue;
-        };
-        let own = Vec::from_iter(edits.iter().filter(|it| is_own || old.inherits(it.key)));
-        let mut new = old.clone();
-        own.iter().for_each(|it| new.set(it.key, it.new.as_deref()));
-        let harm = old.harm(&new);
-        if own.is_empty() || (is_own && harm.is_empty()) {
-            continue;
-        }
-        // Without Describe on it, a topic's records can not be counted.
-        let Ok(topic) = client.topic(name, IfMissing::Fail) else {
-            is_any_hidden = true;
-            continue;
-        };
-        reached += topic.partitions.len() as u64;
-        harmed.extend((!harm.is_empty()).then(|| Harmed::new(&topic, &old, harm)));
-    }
-    if (is_any_hidden || (!is_own && reached < plan.partitions)) && may_harm_any(edits) {
-        let reason = "records may go sooner in a topic that you may not describe";
-        reasons.push(reason.to_owned());
-    }
-    Ok(harmed)
-}
-
 /// Whether the edits harm a topic whose other settings are not known.
 fn may_harm_any(edits: &[Edit]) -> bool {
     let (mut old, mut new) = (Settings::default(), Settings::default());
@@ -219,6 +283,14 @@ impl Harmed {
             retention_ms: old.retention("retention.ms"),
             harm,
         }
+    }
+
+    /// If all its records expire sooner: at which age in ms, if that is known.
+    fn age_ms(&self) -> Option<Option<i64>> {
+        self.harm.iter().find_map(|harm| match harm {
+            Harm::Expires(age_ms) => Some(*age_ms),
+            Harm::Trims(_) | Harm::Other(_) => None,
+        })
     }
 
     /// All its records.

@@ -14,7 +14,8 @@ use chronik_protocol::messages::{
 use chronik_protocol::own::OWN_CLIENT;
 use chronik_security::sasl::{ITERATIONS, ScramCredential, ScramHash};
 
-use super::{MECHANISMS, alter};
+use super::{Edit, MECHANISMS, alter};
+use crate::batches::{Results, after};
 use crate::text;
 use crate::words::Word;
 
@@ -66,12 +67,21 @@ pub fn check_keys(user: &str, keys: &Keys) -> ClientResult<()> {
     Err(error.advising(". Give it its password with: user create"))
 }
 
-/// Gives a user exactly these credentials, in one change.
+/// Gives each user exactly these credentials, in one change.
 ///
 /// # Errors
-/// Those of [`check_keys`] and [`Client::call`]; [`ClientError::Refused`] without Alter on the cluster.
-pub fn import(client: &mut Client, user: &str, keys: &Keys) -> ClientResult<()> {
-    check_keys(user, keys)?;
+/// Those of [`Client::call`]. For each, those of [`check_keys`], and [`ClientError::Refused`] without Alter on the cluster.
+pub fn import(client: &mut Client, users: &[(&String, &Keys)]) -> Results {
+    let checked = users.iter().map(|(user, keys)| check_keys(user, keys));
+    after(checked.collect(), users, |valid| {
+        let edits = valid
+            .iter()
+            .map(|(user, keys)| vec![replacement(user, keys)]);
+        alter(client, &Vec::from_iter(edits))
+    })
+}
+
+fn replacement(user: &str, keys: &Keys) -> Edit {
     let mut request = AlterUserScramCredentialsRequest::default();
     for hash in ScramHash::ALL {
         let code = hash.code();
@@ -85,7 +95,11 @@ pub fn import(client: &mut Client, user: &str, keys: &Keys) -> ClientResult<()> 
             }
         }
     }
-    alter(client, &format!("import user {}", plain(user)), &request)
+    Edit {
+        user: user.to_owned(),
+        what: format!("import user {}", plain(user)),
+        request,
+    }
 }
 
 /// Its own iterations stay 0. So a broker that skips the tagged field refuses it, and stores no empty password.

@@ -58,7 +58,9 @@ fn a_delete_goes_on_to_the_second_mechanism_after_a_lost_answer() {
             ErrorCode::None,
         ];
         codes.map(|code| {
-            let result = AlterUserScramCredentialsResult::default().with_error_code(code.code());
+            let result = AlterUserScramCredentialsResult::default()
+                .with_user(super::text("ann"))
+                .with_error_code(code.code());
             let answer = AlterUserScramCredentialsResponse::default().with_results(vec![result]);
             serve::<Alter>(socket, &answer).deletions[0].mechanism
         })

@@ -61,6 +61,15 @@ pub struct Partition {
     pub offline: Vec<NodeId>,
 }
 
+/// A topic that is to be created. The broker chooses a number that is `None` (KIP-464).
+#[derive(Debug)]
+pub struct TopicLayout<'a> {
+    pub name: &'a TopicName,
+    pub partitions: Option<i32>,
+    pub replicas: Option<i16>,
+    pub configs: Vec<(&'a str, &'a str)>,
+}
+
 /// What happens to a topic that is not there.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum IfMissing {
@@ -132,27 +141,26 @@ pub fn find_coordinator(
     })
 }
 
-/// Creates topics that are all alike, and answers for each by name. The broker chooses a number that is `None` (KIP-464).
+/// Creates topics, and answers for each by name.
 pub fn create_topics(
-    names: &[TopicName],
-    partitions: Option<i32>,
-    replicas: Option<i16>,
-    configs: &[(&str, &str)],
+    topics: &[TopicLayout<'_>],
     timeout_ms: i32,
 ) -> TypedCall<CreateTopicsRequest, Vec<(String, Answer)>> {
-    let configs = configs.iter().map(|(key, value)| {
-        CreatableTopicConfig::default()
-            .with_name(text(key))
-            .with_value(Some(text(value)))
+    let topics = topics.iter().map(|topic| {
+        let configs = topic.configs.iter().map(|(key, value)| {
+            CreatableTopicConfig::default()
+                .with_name(text(key))
+                .with_value(Some(text(value)))
+        });
+        CreatableTopic::default()
+            .with_name(wire_name(topic.name))
+            .with_num_partitions(topic.partitions.unwrap_or(-1))
+            .with_replication_factor(topic.replicas.unwrap_or(-1))
+            .with_configs(configs.collect())
     });
-    let topic = CreatableTopic::default()
-        .with_num_partitions(partitions.unwrap_or(-1))
-        .with_replication_factor(replicas.unwrap_or(-1))
-        .with_configs(configs.collect());
-    let named = |name| topic.clone().with_name(wire_name(name));
     let request = CreateTopicsRequest::default()
         .with_timeout_ms(timeout_ms)
-        .with_topics(names.iter().map(named).collect());
+        .with_topics(topics.collect());
     TypedCall::new(request, |response| {
         let answers = response.topics.iter().map(|it| {
             let answer = check(it.error_code, it.error_message.as_deref());
@@ -162,19 +170,20 @@ pub fn create_topics(
     })
 }
 
-/// Gives topics `count` partitions in all, and answers for each by name. With `validate_only` it changes nothing.
+/// Gives each topic so many partitions in all, and answers for each by name. With `validate_only` it changes nothing.
 pub fn create_partitions(
-    names: &[TopicName],
-    count: i32,
+    totals: &[&(TopicName, i32)],
     validate_only: bool,
     timeout_ms: i32,
 ) -> TypedCall<CreatePartitionsRequest, Vec<(String, Answer)>> {
-    let topic = CreatePartitionsTopic::default()
-        .with_count(count)
-        .with_assignments(None);
-    let named = |name| topic.clone().with_name(wire_name(name));
+    let topics = totals.iter().map(|(name, total)| {
+        CreatePartitionsTopic::default()
+            .with_name(wire_name(name))
+            .with_count(*total)
+            .with_assignments(None)
+    });
     let request = CreatePartitionsRequest::default()
-        .with_topics(names.iter().map(named).collect())
+        .with_topics(topics.collect())
         .with_validate_only(validate_only)
         .with_timeout_ms(timeout_ms);
     TypedCall::new(request, |response| {

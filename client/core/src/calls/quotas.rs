@@ -16,6 +16,9 @@ pub type QuotaEntity = BTreeMap<String, Option<String>>;
 /// Values by entity and key.
 pub type Quotas = BTreeMap<QuotaEntity, BTreeMap<String, f64>>;
 
+/// Keys with their new values. One without a value is removed.
+pub type QuotaEdits = Vec<(String, Option<f64>)>;
+
 /// All quotas.
 pub fn describe_quotas() -> TypedCall<DescribeClientQuotasRequest, Answer<Quotas>> {
     TypedCall::new(DescribeClientQuotasRequest::default(), |response| {
@@ -33,28 +36,39 @@ pub fn describe_quotas() -> TypedCall<DescribeClientQuotasRequest, Answer<Quotas
     })
 }
 
-/// Changes all of these keys, or none. A key without a value is removed.
+/// Changes all keys of an entity, or none, and answers for each entity in their order.
 pub fn alter_quotas(
-    entity: &QuotaEntity,
-    values: &[(&str, Option<f64>)],
-) -> TypedCall<AlterClientQuotasRequest, Answer> {
-    let parts = entity.iter().map(|(kind, name)| {
-        EntityData::default()
-            .with_entity_type(text(kind))
-            .with_entity_name(name.as_deref().map(text))
+    changes: &[&(QuotaEntity, QuotaEdits)],
+) -> TypedCall<AlterClientQuotasRequest, Vec<Answer>> {
+    let entries = changes.iter().map(|(entity, edits)| {
+        let parts = entity.iter().map(|(kind, name)| {
+            EntityData::default()
+                .with_entity_type(text(kind))
+                .with_entity_name(name.as_deref().map(text))
+        });
+        let operations = edits.iter().map(|(key, value)| {
+            OpData::default()
+                .with_key(text(key))
+                .with_value(value.unwrap_or_default())
+                .with_remove(value.is_none())
+        });
+        EntryData::default()
+            .with_entity(parts.collect())
+            .with_ops(operations.collect())
     });
-    let operations = values.iter().map(|(key, value)| {
-        OpData::default()
-            .with_key(text(key))
-            .with_value(value.unwrap_or_default())
-            .with_remove(value.is_none())
-    });
-    let entry = EntryData::default()
-        .with_entity(parts.collect())
-        .with_ops(operations.collect());
-    let request = AlterClientQuotasRequest::default().with_entries(vec![entry]);
-    TypedCall::new(request, |response| {
-        let entry = response.entries.first().ok_or(BrokerError::LEFT_OUT)?;
-        check(entry.error_code, entry.error_message.as_deref())
+    let request = AlterClientQuotasRequest::default().with_entries(entries.collect());
+    let asked = Vec::from_iter(changes.iter().map(|it| it.0.clone()));
+    TypedCall::new(request, move |response| {
+        let told = response.entries.iter().map(|entry| {
+            let entity = entry.entity.iter().map(|it| {
+                let name = it.entity_name.as_ref().map(ToString::to_string);
+                (it.entity_type.to_string(), name)
+            });
+            let answer = check(entry.error_code, entry.error_message.as_deref());
+            (entity.into_btree(), answer)
+        });
+        let told: BTreeMap<QuotaEntity, Answer> = told.into_btree();
+        let answer = |it| told.get(it).cloned().unwrap_or(Err(BrokerError::LEFT_OUT));
+        asked.iter().map(answer).collect()
     })
 }

@@ -1,18 +1,18 @@
-//! One step of a plan: how it is shown, validated and made.
+//! One step of a plan: how it is shown, and which line of a file its refusal is about.
 
 use std::collections::BTreeMap;
 use std::slice;
 
-use chronik_admin::acls::{self, Acl};
+use chronik_admin::acls::Acl;
 use chronik_admin::configs::{Alteration, ConfigResource};
-use chronik_admin::guard::Losses;
-use chronik_admin::quotas::{self, Entity};
+use chronik_admin::quotas::Entity;
 use chronik_admin::topics::{self, NewTopic};
-use chronik_admin::users::{self, Credential};
+use chronik_admin::users::Credential;
 use chronik_admin::words::Word;
-use chronik_client::calls::ConfigEdits;
-use chronik_client::{Client, ClientError, ClientResult, described, plain};
+use chronik_client::calls::{ConfigEdits, QuotaEdits};
+use chronik_client::{Client, ClientError, ClientResult, described};
 use chronik_model::{ErrorCode, TopicName};
+use chronik_status::config::Draft;
 use serde::Serialize;
 
 use super::current::Current;
@@ -35,7 +35,7 @@ pub(super) enum Change {
     /// With the iterations of each mechanism.
     SetPassword(String, BTreeMap<Word, u32>),
     DeleteCredential(Credential),
-    Limit(Entity, Vec<(String, Option<f64>)>),
+    Limit(Entity, QuotaEdits),
     CreateAcls(Vec<Acl>),
     DeleteAcls(Vec<Acl>),
 }
@@ -65,80 +65,78 @@ impl Change {
         }
     }
 
-    /// What it destroys, for people. Nothing if it is harmless.
-    ///
-    /// # Errors
-    /// Those of [`Client::call`].
-    pub(super) fn losses(&self, client: &mut Client) -> ClientResult<Vec<String>> {
-        let losses = match self {
-            Self::Configure(name, edits) => alteration(name, edits).losses(client)?,
-            Self::ConfigureGroup(name, edits) => of_group(name, edits).losses(client)?,
-            Self::AddPartitions(name, total) => {
-                Losses::of_partitions(client, slice::from_ref(name), *total)?
-            }
-            Self::DeleteTopic(name) => Losses::because(format!("topic {name} is deleted")),
-            Self::CreateTopic(..)
-            | Self::SetPassword(..)
-            | Self::DeleteCredential(_)
-            | Self::Limit(..)
-            | Self::CreateAcls(_)
-            | Self::DeleteAcls(_) => Losses::default(),
-        };
-        Ok(match losses.is_empty() {
-            true => Vec::new(),
-            false => losses.lines(),
-        })
-    }
-
-    /// The promises that it takes away. A dry run shows those of a topic that exists among its effects.
-    pub(super) fn warnings(&self, client: &mut Client, is_dry_run: bool) -> Vec<String> {
-        if let Self::CreateTopic(name, new) = self {
-            new.warnings(client, name)
-        } else if let (Self::Configure(name, edits), false) = (self, is_dry_run) {
-            alteration(name, edits).warnings(client)
-        } else if let Self::ConfigureGroup(name, edits) = self {
-            of_group(name, edits).warnings(client)
-        } else {
-            Vec::new()
+    /// Changes are made in the order of their stages. Those of one stage share requests, which may name nothing twice.
+    pub(super) fn stage(&self) -> (u8, &'static str) {
+        match self {
+            Self::CreateTopic(..) => (0, ""),
+            Self::AddPartitions(..) => (1, ""),
+            Self::Configure(..) => (2, ""),
+            Self::DeleteTopic(_) => (3, ""),
+            Self::ConfigureGroup(..) => (4, ""),
+            Self::SetPassword(..) => (5, ""),
+            Self::DeleteCredential(old) => (6, old.mechanism),
+            // Quotas may throttle this command, and ACLs may lock it out, so they come last.
+            Self::Limit(_, edits) if edits.iter().any(|it| it.1.is_some()) => (7, ""),
+            Self::Limit(..) => (8, ""),
+            Self::CreateAcls(_) => (9, ""),
+            Self::DeleteAcls(_) => (10, ""),
         }
     }
 
-    /// Asks the cluster whether it would take the change, and adds what it refuses to `mistakes`. Kafka can not ask that about
-    /// users, ACLs and deletions.
+    /// How many it may add, as far as the files tell.
+    pub(super) fn partitions(&self) -> u32 {
+        if let Self::CreateTopic(_, new) = self {
+            new.partitions.unwrap_or(1).unsigned_abs()
+        } else if let Self::AddPartitions(_, total) = self {
+            total.unsigned_abs()
+        } else {
+            0
+        }
+    }
+
+    /// What brokers are asked, to learn the promises that it takes away. A dry run shows those of a topic that exists among its
+    /// effects.
+    pub(super) fn draft(&self, is_dry_run: bool) -> Option<Draft> {
+        if let Self::CreateTopic(name, new) = self {
+            Some(new.draft(name))
+        } else if let (Self::Configure(name, edits), false) = (self, is_dry_run) {
+            alteration(name, edits).draft()
+        } else if let Self::ConfigureGroup(name, edits) = self {
+            of_group(name, edits).draft()
+        } else {
+            None
+        }
+    }
+
+    /// Adds its refusal to `mistakes`. Returns the rest of it, if only one value is to blame.
     ///
     /// # Errors
-    /// Those of [`Client::call`].
-    pub(super) fn validate(
-        &self,
+    /// `error`, if it is about no line of the files.
+    pub(super) fn explain(
+        mut self,
         client: &mut Client,
+        error: ClientError,
         wanted: &Wanted,
         mistakes: &mut Mistakes,
-    ) -> ClientResult<()> {
-        let mut rest = self.clone();
-        // A broker names one mistake of a topic, so it is asked again without that.
-        while let Err(error) = rest.send(client, None) {
-            if error.code().is_none() || error.is_retriable() {
-                return Err(error);
-            }
-            if let Self::CreateTopic(name, _) = self
-                && error.code() == Some(ErrorCode::TopicAlreadyExists)
-                && topics::is_any_hidden(client, slice::from_ref(name))?
-            {
-                mistakes.add(&wanted.topics[name].at.error(format_args!(
-                    "topic {name} exists, but you may not describe it. You need Describe and DescribeConfigs on it first"
-                )));
-                break;
-            }
-            let blamed = rest.take_blamed(wanted, &error);
-            let Some(at) = blamed.or_else(|| self.location(wanted)) else {
-                return Err(error);
-            };
-            mistakes.add(&at.error(error.advising("")));
-            if blamed.is_none() {
-                break;
-            }
+    ) -> ClientResult<Option<Self>> {
+        if error.code().is_none() || error.is_retriable() {
+            return Err(error);
         }
-        Ok(())
+        if let Self::CreateTopic(name, _) = &self
+            && error.code() == Some(ErrorCode::TopicAlreadyExists)
+            && topics::is_any_hidden(client, slice::from_ref(name))?
+        {
+            mistakes.add(&wanted.topics[name].at.error(format_args!(
+                "topic {name} exists, but you may not describe it. You need Describe and DescribeConfigs on it first"
+            )));
+            return Ok(None);
+        }
+        let blamed = self.take_blamed(wanted, &error);
+        let Some(at) = blamed.or_else(|| self.location(wanted)) else {
+            return Err(error);
+        };
+        mistakes.add(&at.error(error.advising("")));
+        Ok(blamed.map(|_| self))
     }
 
     /// Removes the value that a refusal is about, and returns its line. Brokers name a wrong setting only in their message.
@@ -192,59 +190,6 @@ impl Change {
             wanted.quotas.get(&entity.canonical()).map(|it| &it.at)
         } else {
             None
-        }
-    }
-
-    /// Makes the change.
-    ///
-    /// # Errors
-    /// Those of [`Client::call`], and the cluster's refusal.
-    pub(super) fn make(&self, client: &mut Client, passwords: &Passwords) -> ClientResult<()> {
-        self.send(client, Some(passwords))
-    }
-
-    /// Without passwords it only validates.
-    fn send(&self, client: &mut Client, passwords: Option<&Passwords>) -> ClientResult<()> {
-        let validate_only = passwords.is_none();
-        match (self, passwords) {
-            (Self::CreateTopic(name, new), _) => {
-                topics::create_one(client, name, new, validate_only).map_err(|it| it.advising(""))
-            }
-            (Self::AddPartitions(name, total), _) => {
-                topics::add_partitions(client, slice::from_ref(name), *total, validate_only)?
-                    .into_iter()
-                    .try_for_each(|it| it.1)
-            }
-            (Self::Configure(name, edits), _) => {
-                alteration(name, edits).send(client, validate_only)
-            }
-            (Self::ConfigureGroup(name, edits), _) => {
-                of_group(name, edits).send(client, validate_only)
-            }
-            (Self::Limit(entity, edits), _) => {
-                let edits = Vec::from_iter(edits.iter().map(|(key, value)| (key.as_str(), *value)));
-                quotas::alter(client, entity, &edits, validate_only)
-            }
-            (_, None) => Ok(()),
-            (Self::DeleteTopic(name), _) => topics::delete(client, slice::from_ref(name))?
-                .into_iter()
-                .try_for_each(|it| it.1),
-            (Self::SetPassword(user, mechanisms), Some(passwords)) => {
-                let what = format!("set the password of user {}", plain(user));
-                mechanisms.iter().try_for_each(|(&mechanism, &iterations)| {
-                    let new = Credential {
-                        user: user.clone(),
-                        mechanism,
-                        iterations,
-                    };
-                    users::upsert(client, &what, &new, &passwords[user.as_str()])
-                })
-            }
-            (Self::DeleteCredential(old), _) => {
-                users::remove(client, &format!("delete user {}", plain(&old.user)), old)
-            }
-            (Self::CreateAcls(new), _) => acls::add(client, new),
-            (Self::DeleteAcls(old), _) => acls::delete(client, old),
         }
     }
 
@@ -320,7 +265,7 @@ pub(super) fn alteration(name: &TopicName, edits: &ConfigEdits) -> Alteration {
     }
 }
 
-fn of_group(name: &str, edits: &ConfigEdits) -> Alteration {
+pub(super) fn of_group(name: &str, edits: &ConfigEdits) -> Alteration {
     Alteration {
         resource: ConfigResource::Group(name.to_owned()),
         values: edits.clone(),

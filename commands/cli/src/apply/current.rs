@@ -5,15 +5,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_admin::acls::{self, Acl, Caller, Selection};
 use chronik_admin::quotas::{self, Entity};
 use chronik_admin::words::Word;
-use chronik_admin::{own_topics, users};
+use chronik_admin::{AT_ONCE, own_topics, users};
 use chronik_client::calls::{self, ConfigResource, ConfigValues};
 use chronik_client::{BrokerError, Client, ClientResult, OrRefused};
 use chronik_model::{ErrorCode, TopicName};
 
 use super::Kind;
-
-/// Topics or groups whose settings one request asks for.
-const AT_ONCE: usize = 200;
 
 /// Kinds that were not asked for are empty.
 #[derive(Debug, Default)]

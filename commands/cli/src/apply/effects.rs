@@ -2,9 +2,8 @@
 
 use chronik_admin::topics;
 use chronik_client::{Client, ClientResult, described, plain};
+use chronik_model::TopicName;
 use serde::Serialize;
-
-use super::change::{Change, alteration};
 
 described! {
     /// What would become of the records of one topic.
@@ -18,27 +17,33 @@ described! {
 }
 
 impl Effect {
-    /// `None` for a change that does nothing to records. A plan is worth showing also if this can not be learned.
-    pub(super) fn of(change: &Change, client: &mut Client) -> Option<Self> {
-        let (topic, lines): (_, ClientResult<_>) = if let Change::Configure(name, edits) = change {
-            (
-                name,
-                alteration(name, edits).dry_run(client).map(|it| it.lines()),
+    /// With the lines of each topic, or why there are none.
+    pub(super) fn of_each(names: &[TopicName], lines: ClientResult<Vec<Vec<String>>>) -> Vec<Self> {
+        let not_counted = |why| vec![plain(&format!("not counted: {why}")).into_owned()];
+        let lines = lines.unwrap_or_else(|why| vec![not_counted(why); names.len()]);
+        let effects = names.iter().zip(lines).map(|(name, lines)| Self {
+            topic: name.to_string(),
+            lines,
+        });
+        effects.collect()
+    }
+
+    /// One topic that can not be counted, as without a leader, does not hide the others.
+    pub(super) fn of_deletions(client: &mut Client, names: &[TopicName]) -> Vec<Self> {
+        let lines = topics::plan_deletion(client, names).map(|(_, deletion)| {
+            let mut all = deletion.summaries();
+            let gone = || vec!["0 records to delete".to_owned()];
+            Vec::from_iter(
+                names
+                    .iter()
+                    .map(|it| all.remove(it.as_str()).unwrap_or_else(gone)),
             )
-        } else if let Change::DeleteTopic(name) = change {
-            let deletion = topics::plan_deletion(client, std::slice::from_ref(name));
-            let line = |it: &String| it.trim_start_matches('\n').to_owned();
-            (
-                name,
-                deletion.map(|it| it.1.summary().iter().map(line).collect()),
-            )
-        } else {
-            return None;
-        };
-        Some(Self {
-            topic: topic.to_string(),
-            lines: lines.unwrap_or_else(|why| vec![plain(&format!("not counted: {why}")).into()]),
-        })
+        });
+        if lines.is_ok() || names.len() <= 1 {
+            return Self::of_each(names, lines);
+        }
+        let alone = names.chunks(1).map(|it| Self::of_deletions(client, it));
+        alone.flatten().collect()
     }
 
     pub(super) fn paragraph(&self) -> Vec<String> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_admin::acls::{self, Selection};
-use chronik_admin::{configs, topics};
+use chronik_admin::{AT_ONCE, configs, topics};
 use chronik_client::{Client, ClientError, ClientResult};
 use chronik_model::config::topic_key;
 use chronik_model::{ErrorCode, IntoBTree, TopicName};
@@ -14,8 +14,6 @@ use crate::report::count;
 
 /// Only a permission on all topics covers this name.
 const UNLISTED_TOPIC: &str = "0-chronik-export-checks-its-permissions";
-/// Topics that one request asks about.
-const AT_ONCE: usize = 1_000;
 const MOST_NAMED: usize = 10;
 /// Kafka's default of `flush.messages`, which no broker's file has to set.
 const NEVER_FLUSH: (&str, &str) = ("flush.messages", "9223372036854775807");

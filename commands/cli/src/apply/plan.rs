@@ -20,7 +20,7 @@ use crate::report::count;
 
 #[derive(Debug, Default)]
 pub(super) struct Plan {
-    /// In the order in which they are made.
+    /// In the order in which they are shown. See [`Change::stage`] for that in which they are made.
     pub(super) changes: Vec<Change>,
     /// What `--prune` would add.
     pub(super) kept: Vec<Change>,
@@ -72,7 +72,6 @@ pub(super) fn plan(
     planner.topics();
     planner.groups();
     planner.users();
-    // Quotas may throttle this command, and ACLs may lock it out, so they come last.
     planner.quotas();
     planner.acls();
     Ok(planner.plan)
@@ -92,7 +91,7 @@ impl Plan {
 
 impl Planner<'_> {
     fn topics(&mut self) {
-        // Brokers validate each new topic alone, so they do not see two that collide.
+        // Brokers validate each request alone, so they may not see two topics that collide.
         let mut metric_names = BTreeMap::new();
         for (name, topic) in &self.wanted.topics {
             if self.current.is_internal(name) {

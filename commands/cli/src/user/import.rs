@@ -6,7 +6,7 @@ use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
-use chronik_admin::users::{self, Keys};
+use chronik_admin::{AT_ONCE, users};
 use chronik_client::{Client, ClientError, ClientResult, plain};
 use chronik_mirror::dump::{Dump, MAX_LINE_BYTES, MetadataFile, Users};
 use chronik_model::{ErrorCode, IntoBTree};
@@ -58,14 +58,30 @@ pub(super) fn run(args: &ImportArgs, client: &mut Client) -> ClientResult<Output
         )?;
     }
     let (mut rows, mut failures) = (Vec::new(), Vec::new());
-    for (user, keys) in &credentials {
-        match args.import(client, (user, keys), present.contains(user)) {
-            Ok(result) => rows.push((user, keys, result)),
-            Err(error) if is_of_one_user(&error) => failures.push(error),
-            Err(error) => {
-                failures.push(error);
-                break;
+    let is_kept = |user: &String| present.contains(user) && !args.overwrite;
+    for some in Vec::from_iter(&credentials).chunks(AT_ONCE) {
+        let new = Vec::from_iter(some.iter().copied().filter(|it| !is_kept(it.0)));
+        let results = match args.dry_run {
+            true => Ok(Vec::from_iter(
+                new.iter().map(|it| users::check_keys(it.0, it.1)),
+            )),
+            false => users::import(client, &new),
+        };
+        let Ok(results) = results.map_err(|it| failures.push(it)) else {
+            break;
+        };
+        let (mut results, mut general) = (results.into_iter(), None);
+        for &(user, keys) in some {
+            match (!is_kept(user)).then(|| results.next()).flatten() {
+                None => rows.push((user, keys, "exists already")),
+                Some(Ok(())) => rows.push((user, keys, args.done(present.contains(user)))),
+                Some(Err(error)) if is_of_one_user(&error) => failures.push(error),
+                Some(Err(error)) => general = general.or(Some(error)),
             }
+        }
+        if let Some(error) = general {
+            failures.push(error);
+            break;
         }
     }
     let table = Table::new(&rows)
@@ -96,26 +112,14 @@ impl ImportArgs {
         read.map_err(|why| ClientError::Usage(format!("cannot import {}: {why}", plain(&name))))
     }
 
-    /// Returns the word for the table.
-    fn import(
-        &self,
-        client: &mut Client,
-        (user, keys): (&str, &Keys),
-        exists: bool,
-    ) -> ClientResult<&'static str> {
-        if exists && !self.overwrite {
-            return Ok("exists already");
+    /// The word for the table.
+    const fn done(&self, exists: bool) -> &'static str {
+        match (self.dry_run, exists) {
+            (true, true) => "would be overwritten",
+            (true, false) => "would be imported",
+            (false, true) => "overwritten",
+            (false, false) => "imported",
         }
-        if self.dry_run {
-            users::check_keys(user, keys)?;
-            return Ok(if exists {
-                "would be overwritten"
-            } else {
-                "would be imported"
-            });
-        }
-        users::import(client, user, keys)?;
-        Ok(if exists { "overwritten" } else { "imported" })
     }
 }
 

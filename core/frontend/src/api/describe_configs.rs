@@ -9,6 +9,7 @@
 //! - Where documentation is asked for, it says which keys have no effect here.
 //! - A resource that is named twice is answered once.
 //! - The tagged field [`CONFIG_TAG`] asks when changes count, for the history, for a dry run, for risks, or who the caller is.
+//!   One request may have the dry runs and the risks of many topics or groups.
 
 mod dry_run;
 mod history;
@@ -32,8 +33,9 @@ use chronik_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
-use chronik_status::config::{Answer, CONFIG_TAG, Question};
+use chronik_status::config::{Answer, CONFIG_TAG, MAX_QUESTIONS, Question, Resource};
 
+use self::dry_run::Pending;
 use super::access::is_refusal;
 use super::config_resources::{BROKER_LOGGER, check_loggers_are_here, check_rights, parse};
 use super::support::{ReplyTo, decode, text, verdict};
@@ -61,23 +63,67 @@ pub(super) fn handle(
         to: ReplyTo::new(request),
         response,
     };
-    let is_refused = |result: &&DescribeConfigsResult| {
-        let code = ErrorCode::from_code(result.error_code);
-        code.is_some_and(is_refusal)
+    let readable = |result: &DescribeConfigsResult| {
+        let is_refused = ErrorCode::from_code(result.error_code).is_some_and(is_refusal);
+        let resource = parse(
+            result.resource_type,
+            &result.resource_name,
+            context.view.node_id,
+        );
+        resource.ok().filter(|_| !is_refused)
     };
-    let first = reply.response.results.first().filter(|it| !is_refused(it));
-    let first = first.map(|it| parse(it.resource_type, &it.resource_name, context.view.node_id));
-    let answer = match (question, first) {
-        (Some(Question::Counts), Some(Ok(resource))) => Some(counts(context, &resource)),
-        (Some(Question::History), _) => Some(history::of(context)),
-        (Some(Question::Risks(draft)), _) => Some(risks::of(context, draft.as_ref())),
-        (Some(Question::Principal), _) => Some(principal(context)),
-        (Some(Question::DryRun(values)), Some(Ok(resource))) => {
-            return dry_run::start(context, &resource, &values, reply);
+    let mut resources = reply.response.results.iter().map(readable);
+    let is_list = matches!(question, Some(Question::Each(_)));
+    let questions = match question {
+        Some(Question::Each(all)) if all.len() <= MAX_QUESTIONS => all,
+        Some(Question::Each(_)) | None => return reply.encode(None).map(Outcome::Reply),
+        Some(one) => vec![one],
+    };
+    let pending = questions.iter().map(|question| {
+        let resource = resources.next().flatten();
+        match !is_list || is_of_one(question, resource.as_ref()) {
+            true => begin(context, question, resource.as_ref()),
+            false => Pending::ready(None),
         }
-        (None, _) | (_, None | Some(Err(_))) => None,
-    };
-    reply.encode(answer.as_ref()).map(Outcome::Reply)
+    });
+    dry_run::await_logs(context, pending.collect(), move |mut answers| {
+        let answer = match is_list {
+            true => Some(Answer::Each(answers)),
+            false => answers.pop().flatten(),
+        };
+        reply.encode(answer.as_ref())
+    })
+}
+
+fn begin(context: &Context<'_>, question: &Question, resource: Option<&ConfigResource>) -> Pending {
+    Pending::ready(match (question, resource) {
+        (Question::Counts, Some(resource)) => Some(counts(context, resource)),
+        (Question::History, _) => Some(history::of(context)),
+        (Question::Risks(draft), _) => Some(risks::of(context, draft.as_ref())),
+        (Question::Principal, _) => Some(principal(context)),
+        (Question::DryRun(values), Some(resource)) => {
+            return dry_run::start(context, resource, values);
+        }
+        (Question::Counts | Question::DryRun(_), None) | (Question::Each(_), _) => None,
+    })
+}
+
+/// Whether it is about one topic or group. Others go through all topics, so a request has only one of them.
+const fn is_of_one(question: &Question, resource: Option<&ConfigResource>) -> bool {
+    match question {
+        Question::DryRun(_) => matches!(
+            resource,
+            Some(ConfigResource::Topic(_) | ConfigResource::Group(_))
+        ),
+        Question::Risks(Some(draft)) => {
+            matches!(draft.resource, Resource::Topic(_) | Resource::Group(_))
+        }
+        Question::Risks(None)
+        | Question::Counts
+        | Question::History
+        | Question::Principal
+        | Question::Each(_) => false,
+    }
 }
 
 /// The response, before the answer to a [`Question`] is added.

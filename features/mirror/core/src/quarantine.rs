@@ -209,9 +209,13 @@ async fn create(here: &Cluster, name: &TopicName) -> Result<(), Failure> {
         .min(BATCH_BYTES.end);
     loop {
         let limit = batch_bytes.to_string();
-        let settings = [&SETTINGS[..], &[("max.message.bytes", limit.as_str())]].concat();
-        let names = std::slice::from_ref(name);
-        let call = calls::create_topics(names, Some(1), None, &settings, TIMEOUT_MS);
+        let topic = calls::TopicLayout {
+            name,
+            partitions: Some(1),
+            replicas: None,
+            configs: [&SETTINGS[..], &[("max.message.bytes", limit.as_str())]].concat(),
+        };
+        let call = calls::create_topics(&[topic], TIMEOUT_MS);
         let mut answers = here.call(&Target::Any, &call).await?.into_iter();
         let refusal = answers.find_map(|it| Some(it.1.err()?.code));
         let Some(code) = refusal.filter(|it| *it != ErrorCode::TopicAlreadyExists.code()) else {

@@ -163,8 +163,13 @@ impl Log for Topic {
         let brokers = view.listed_brokers().unwrap_or_else(|| view.voters.len());
         let wanted = view.broker.groups.offsets_topic_replication_factor;
         let replicas = Some(wanted.min(brokers.try_into().unwrap_or(i16::MAX)));
-        let (names, timeout_ms) = ([name], self.client.broker_timeout_ms());
-        let call = calls::create_topics(&names, Some(1), replicas, &SETTINGS, timeout_ms);
+        let topic = calls::TopicLayout {
+            name: &name,
+            partitions: Some(1),
+            replicas,
+            configs: SETTINGS.to_vec(),
+        };
+        let call = calls::create_topics(&[topic], self.client.broker_timeout_ms());
         let mut answers = self.client.call(Target::Any, &call).map_err(reason)?;
         match answers.pop().ok_or("no controller answers")? {
             (name, Err(error)) if !error.is(ErrorCode::TopicAlreadyExists) => {

@@ -56,7 +56,7 @@ impl Cluster {
 
     /// Start, end and size of each partition on its leader.
     pub(crate) fn logs(&mut self, topic: &Topic) -> ClientResult<Vec<Log>> {
-        logs(&mut self.client, topic)
+        Ok(logs(&mut self.client, std::slice::from_ref(topic))?.concat())
     }
 
     pub(super) fn ask_remote(

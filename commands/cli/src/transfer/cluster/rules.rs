@@ -81,10 +81,11 @@ impl Cluster {
     pub fn set_quota(&mut self, quota: &Quota) -> ClientResult<()> {
         let what = &format!("set the quotas of {}", quota.title());
         let values = quota.values.iter();
-        let values = values.map(|(key, it)| (key.as_str(), Some(it.as_f64().unwrap_or_default())));
-        let call = calls::alter_quotas(&quota.entity, &Vec::from_iter(values));
+        let values = values.map(|(key, it)| (key.clone(), Some(it.as_f64().unwrap_or_default())));
+        let call = calls::alter_quotas(&[&(quota.entity.clone(), values.collect())]);
         self.with_retries(None, |it| {
-            it.client.call(Target::Any, &call)?.or_refused(what)
+            let answers = it.client.call(Target::Any, &call)?;
+            answers.into_iter().try_for_each(|it| it.or_refused(what))
         })
     }
 }

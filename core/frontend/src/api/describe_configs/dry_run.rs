@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chronik_controller::{ConfigMap, ConfigResource, TopicImage};
 use chronik_messages::{
     ClusterView, PartitionAnswer, PartitionOp, RetentionPreview, log_config, topic_settings,
@@ -20,7 +21,6 @@ use chronik_model::{IntoBTree, TopicPartition};
 use chronik_security::authorizer::Resource;
 use chronik_status::config::{Answer, DataEffect, DeletedRange, DryRun, KeyChange};
 
-use super::Reply;
 use crate::api::{Context, HandlerError, Outcome};
 
 /// New overrides by key; `None` removes one.
@@ -45,14 +45,56 @@ struct Known {
     refuses: bool,
 }
 
-pub(super) fn start(
+/// An answer, and what it has yet to ask the logs of this broker.
+pub(super) struct Pending {
+    answer: Option<Answer>,
+    asked: Vec<(Known, (TopicPartition, PartitionOp))>,
+}
+
+impl Pending {
+    pub(super) const fn ready(answer: Option<Answer>) -> Self {
+        Self {
+            answer,
+            asked: Vec::new(),
+        }
+    }
+}
+
+/// Asks the logs for all dry runs at once, and then replies.
+pub(super) fn await_logs(
     context: &Context<'_>,
-    resource: &ConfigResource,
-    values: &Values,
-    reply: Reply,
+    pending: Vec<Pending>,
+    reply: impl FnOnce(Vec<Option<Answer>>) -> Result<Bytes, HandlerError> + Send + 'static,
 ) -> Result<Outcome, HandlerError> {
+    let (mut answers, mut known, mut operations) = (Vec::new(), Vec::new(), Vec::new());
+    for (place, Pending { answer, asked }) in pending.into_iter().enumerate() {
+        answers.push(answer);
+        for (partition, operation) in asked {
+            known.push((place, partition));
+            operations.push(operation);
+        }
+    }
+    let finish = move |context: &Context<'_>, told: Vec<PartitionAnswer>| {
+        for ((place, known), told) in known.into_iter().zip(told) {
+            // A partition that has moved meanwhile is missing from the count of those that were examined.
+            if let PartitionAnswer::Retention(preview) = told
+                && let Some(Some(Answer::DryRun(dry_run))) = answers.get_mut(place)
+            {
+                dry_run.effect.add(&effect(known, &preview));
+                dry_run.deleted.extend(deleted(context, known, &preview));
+            }
+        }
+        reply(answers)
+    };
+    match operations.is_empty() {
+        true => finish(context, Vec::new()).map(Outcome::Reply),
+        false => Ok(Outcome::Partitions(operations, Box::new(finish))),
+    }
+}
+
+pub(super) fn start(context: &Context<'_>, resource: &ConfigResource, values: &Values) -> Pending {
     let Some(proposal) = Proposal::new(context.view, resource, values) else {
-        return reply.encode(None).map(Outcome::Reply);
+        return Pending::ready(None);
     };
     let broker = BrokerConfig::resolve(&proposal.layers());
     let mut dry_run = DryRun {
@@ -62,35 +104,27 @@ pub(super) fn start(
         warning: proposal.warning(context),
         ..DryRun::default()
     };
-    if values.keys().any(|key| is_about_data(key)) {
-        // Another leader has other values of its own, so the change may concern it although it does not concern this one.
-        let is_shared = |topic: &&Arc<TopicImage>| match resource {
-            ConfigResource::Topic(name) => name == topic.name.as_str(),
-            ConfigResource::Broker(node_id) => node_id.is_none(),
-            ConfigResource::Group(_) | ConfigResource::Subscription(_) => false,
-        };
-        let topics = context.view.image.topics().filter(is_shared);
-        let leaders = topics
-            .flat_map(|topic| &topic.partitions)
-            .filter_map(|state| state.leader);
+    let image = &context.view.image;
+    let topics: Vec<&Arc<TopicImage>> = match resource {
+        ConfigResource::Topic(name) => Vec::from_iter(image.topic_by_name(name)),
+        ConfigResource::Broker(_) => image.topics().collect(),
+        ConfigResource::Group(_) | ConfigResource::Subscription(_) => Vec::new(),
+    };
+    // Another leader has other values of its own, so the change may concern it although it does not concern this one.
+    let is_shared = !matches!(resource, ConfigResource::Broker(Some(_)));
+    if is_shared && values.keys().any(|key| is_about_data(key)) {
+        let states = topics.iter().flat_map(|topic| &topic.partitions);
+        let leaders = states.filter_map(|state| state.leader);
         dry_run.leaders = leaders.map(|leader| (leader.0, 0)).into_btree();
     }
     let mut asked = Vec::new();
-    for topic in context.view.image.topics() {
+    for topic in topics {
         proposal.examine(topic, &mut dry_run, &mut asked);
     }
-    let (known, operations): (Vec<Known>, Vec<_>) = asked.into_iter().unzip();
-    let finish = move |context: &Context<'_>, answers: Vec<PartitionAnswer>| {
-        for (known, answer) in known.into_iter().zip(answers) {
-            // A partition that has moved meanwhile is missing from the count of those that were examined.
-            if let PartitionAnswer::Retention(preview) = answer {
-                dry_run.effect.add(&effect(known, &preview));
-                dry_run.deleted.extend(deleted(context, known, &preview));
-            }
-        }
-        reply.encode(Some(&Answer::DryRun(dry_run)))
-    };
-    Ok(Outcome::Partitions(operations, Box::new(finish)))
+    Pending {
+        answer: Some(Answer::DryRun(dry_run)),
+        asked,
+    }
 }
 
 impl<'a> Proposal<'a> {

@@ -67,8 +67,12 @@ async fn read(cluster: &Cluster) -> Result<BTreeMap<Quota, f64>, Failure> {
 
 /// Without a value, removes the quota.
 async fn alter(cluster: &Cluster, quota: &Quota, value: Option<f64>) -> Result<(), Failure> {
-    let call = calls::alter_quotas(&quota.0, &[(&quota.1, value)]);
-    let answer = cluster.call(&Target::Any, &call).await?;
+    let call = calls::alter_quotas(&[&(quota.0.clone(), vec![(quota.1.clone(), value)])]);
+    let answer: Result<(), _> = cluster
+        .call(&Target::Any, &call)
+        .await?
+        .into_iter()
+        .collect();
     answer.map_err(|it| Failure::refused(it.code, format_args!("copy {}", title(quota))))
 }
 
