@@ -1,6 +1,8 @@
 """Nodes whose wall clocks are wrong."""
 
 import json
+import shutil
+import signal
 import time
 
 import pytest
@@ -190,11 +192,6 @@ def test_a_node_that_was_away_for_long_needs_no_confirmation_if_others_ran_meanw
     for node in cluster.nodes:
         skip_time(node, 8 * DAY_S)
     away.start()
-    assert logs_of([away], "lone")[0].start == 0
-
-    # It first gives the controller a minute to fence brokers that are gone.
-    for node in cluster.nodes:
-        skip_time(node, 120)
     wait_until("the record to expire", PATIENCE_S, lambda: logs_of([away], "lone")[0].start == 1)
     assert "would empty topics" not in away.stderr()
 
@@ -206,8 +203,6 @@ def test_a_node_that_restarts_does_not_take_a_leap_of_running_nodes_for_its_abse
     for node in cluster.nodes:
         set_clock(node, 8 * DAY_S)
     away.restart()
-    for node in cluster.nodes:
-        set_clock(node, 8 * DAY_S + 120)
     away.wait_for_line("WARN", "would empty topics", timeout_s=PATIENCE_S / 3)
     assert logs_of([away], "lone")[0].start == 0
 
@@ -216,15 +211,62 @@ def test_a_leap_that_waits_for_the_operator_does_so_after_a_much_later_restart(c
     for node in cluster.nodes:
         make_skippable(node)
     away = with_a_lone_record(cluster)
-    away.stop()
-    # The others have been live for as long as this leap is, but only since it has begun to wait.
-    stored = away.data_dir / "expiry-time"
-    stored.write_text(f"{stored.read_text().strip()} unconfirmed\n")
+    cluster.stop()
     for node in cluster.nodes:
         skip_time(node, 8 * DAY_S)
+    Cluster(cluster.others(away)).start()
+    # They then run for most of the retention, and for most of the leap's length.
+    for node in cluster.nodes:
+        skip_time(node, 6 * DAY_S)
     away.start()
     away.wait_for_line("WARN", "would empty topics", timeout_s=PATIENCE_S / 3)
-    assert logs_of([away], "lone")[0].start == 0 and "unconfirmed" in stored.read_text()
+    assert logs_of([away], "lone")[0].start == 0
+
+
+def test_an_empty_node_counts_no_leap_that_waits_for_the_operator(cluster: Cluster):
+    cluster.start({"log.retention.check.interval.ms": str(int(CHECK_S * 1_000))})
+    cluster.create_topic("kept", 3)
+    write_records(cluster.bootstrap, "kept", [{"value": "v", "partition": it} for it in range(3)])
+    empty = cluster.others(cluster.controller())[0]
+    empty.stop()
+    shutil.rmtree(empty.data_dir)
+    cluster.stop()
+    for node in cluster.nodes:
+        make_adjustable(node)
+        set_clock(node, 30 * DAY_S)
+    starts = lambda topic: [log.start for log in logs_of(cluster.nodes, topic)]
+
+    cluster.start().wait_healed("kept")
+
+    time.sleep(5 * CHECK_S)
+    assert starts("kept") == [0] * 3
+    empty.wait_for_line("WARN", "would empty topics", timeout_s=PATIENCE_S / 3)
+    assert int((empty.data_dir / "expiry-time").read_text()) < time.time() * 1_000 + 60_000
+    confirmed = f"chronik.clock.confirmed.ms={int(time.time() + 30 * DAY_S) * 1_000}"
+    command(cluster.bootstrap, "config", "set", "--broker-default", confirmed, status=0)
+    wait_until("the records to expire", PATIENCE_S, lambda: starts("kept") == [1] * 3)
+
+
+def test_a_broker_whose_clock_leaps_without_a_controller_confirms_nothing(cluster: Cluster):
+    for node in cluster.nodes:
+        make_adjustable(node)
+    away = with_a_lone_record(cluster)
+    controller = cluster.controller()
+    (stays,) = (it for it in cluster.others(controller) if it is not away)
+    # It stays live in the metadata, and wins no election.
+    stays.running_process.send_signal(signal.SIGSTOP)
+    for node in (controller, away):
+        node.kill9()
+    for node in cluster.nodes:
+        set_clock(node, 8 * DAY_S)
+    try:
+        Cluster([controller, away]).start()
+    finally:
+        stays.running_process.send_signal(signal.SIGCONT)
+    for node in cluster.nodes:
+        set_clock(node, 8 * DAY_S + 120)
+    away.wait_for_line("WARN", "would empty topics", timeout_s=PATIENCE_S / 3)
+    assert logs_of([away], "lone")[0].start == 0
 
 
 def with_a_lone_record(cluster: Cluster) -> Node:

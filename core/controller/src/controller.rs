@@ -248,15 +248,19 @@ impl Controller {
             ControllerInput::Introduced(node, level) => self.introduce(node, level),
             ControllerInput::KnownLevel(node_id, level) => self.note_known_level(node_id, level),
             ControllerInput::ReplicaLimit(limit) => self.note_limit(self.config.node_id, limit),
+            ControllerInput::ExpiryTime(time_ms) => {
+                self.witness.take_expiry_time(now.mono, time_ms)
+            }
             ControllerInput::Peer(message) => self.hear_voter(message),
             ControllerInput::Tick => self.consensus.tick(),
         }
         self.campaign_if_due();
         // Before anything is applied: another leader's entries may stand at the offsets that replies wait for.
         self.follow_leadership(out);
-        if let Some(active) = &self.active {
-            let events = self.witness.after_leap(&active.pending);
-            self.propose_all(&events, out);
+        if let Some(active) = &self.active
+            && let Some(record) = self.witness.expiry_record(now, &active.pending)
+        {
+            self.propose_all(&[record], out);
         }
         self.supervise(out);
         self.end_elections();

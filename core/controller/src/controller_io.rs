@@ -105,6 +105,8 @@ pub enum ControllerInput {
     KnownLevel(NodeId, Option<Level>),
     /// The most replicas that this node has inodes for. Other nodes say that in their heartbeats.
     ReplicaLimit(Option<u32>),
+    /// The time that expiry goes by on this node, in ms since 1970; `None` while it has none of its own.
+    ExpiryTime(Option<i64>),
     /// A voter's message.
     Peer(PeerMessage),
     /// Time passes, at a constant rate. Only while

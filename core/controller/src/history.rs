@@ -1,5 +1,5 @@
-//! The last elections, and since when each broker is fenced or live. They are records of the metadata log and of its
-//! snapshots, so every node tells the same after any restart. No decision of the controller depends on them.
+//! The last elections, since when each broker is fenced or live, and the time that expiry goes by. They are records of the
+//! metadata log and of its snapshots, so every node tells the same after any restart. No decision of the controller depends on them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -22,6 +22,7 @@ pub struct History {
     elections: VecDeque<Election>,
     controller: Option<Election>,
     since_ms: BTreeMap<NodeId, i64>,
+    expiry_ms: Option<i64>,
 }
 
 /// One record of the history.
@@ -31,6 +32,8 @@ pub enum Event {
     Election(Election),
     /// A broker was registered, fenced or unfenced at this time, in ms since 1970.
     Broker(NodeId, i64),
+    /// Expiry on the controller's node has come to this time, in ms since 1970.
+    Expiry(i64),
 }
 
 /// A change of who leads.
@@ -69,16 +72,23 @@ impl History {
         self.controller.as_ref()
     }
 
-    /// When the broker was last registered, fenced or unfenced, in ms since 1970. For a live one, a leap of the clocks counts too.
+    /// When the broker was last registered, fenced or unfenced, in ms since 1970.
     #[must_use]
     pub fn since_ms(&self, node_id: NodeId) -> Option<i64> {
         self.since_ms.get(&node_id).copied()
+    }
+
+    /// A time that the cluster has seen come, in ms since 1970 (rule S8).
+    #[must_use]
+    pub const fn expiry_ms(&self) -> Option<i64> {
+        self.expiry_ms
     }
 
     pub(crate) fn replay(&mut self, event: &Event) {
         match event {
             Event::Broker(node_id, at_ms) => drop(self.since_ms.insert(*node_id, *at_ms)),
             Event::Election(election) => self.add(election),
+            Event::Expiry(at_ms) => self.expiry_ms = Some(*at_ms),
         }
     }
 
@@ -111,7 +121,8 @@ impl History {
             .filter(|it| !self.elections.contains(it));
         let elections = older.chain(&self.elections).cloned().map(Event::Election);
         let brokers = self.since_ms.iter();
-        elections.chain(brokers.map(|(node_id, at_ms)| Event::Broker(*node_id, *at_ms)))
+        let brokers = brokers.map(|(node_id, at_ms)| Event::Broker(*node_id, *at_ms));
+        (elections.chain(brokers)).chain(self.expiry_ms.map(Event::Expiry))
     }
 }
 
@@ -126,6 +137,8 @@ impl Encode<Writer<'_>> for Event {
         match self {
             Self::Election(election) => election.write(out),
             Self::Broker(node_id, at_ms) => ((at_ms, BROKER), node_id).write(out),
+            // Every feature version keeps the time of a broker, whatever its id.
+            Self::Expiry(at_ms) => Self::Broker(NOBODY, *at_ms).write(out),
         }
     }
 }
@@ -136,7 +149,10 @@ impl Decode<Reader<'_>> for Event {
             return input.read().map(Self::Election);
         }
         let (at_ms, _kind): (i64, u8) = input.read()?;
-        Ok(Self::Broker(input.read()?, at_ms))
+        Ok(match input.read()? {
+            NOBODY => Self::Expiry(at_ms),
+            node_id => Self::Broker(node_id, at_ms),
+        })
     }
 }
 
@@ -165,6 +181,7 @@ mod tests {
         let mut image = MetadataImage::default();
         let history = Arc::make_mut(&mut image.history);
         history.replay(&Event::Broker(NodeId(2), 7));
+        history.replay(&Event::Expiry(9));
         history.add(&election(0, Office::Controller(4)));
         for step in 0..300 {
             Arc::make_mut(&mut image.history).add(&election(step * 5_000, partitions(3)));

@@ -63,6 +63,8 @@ pub enum QuorumInput {
     KnownLevel(NodeId, Option<Level>),
     /// The most replicas that this node has inodes for; `None` if they set no limit.
     ReplicaLimit(Option<u32>),
+    /// The time that expiry goes by on this node, in ms since 1970; `None` while it has none of its own.
+    ExpiryTime(Option<i64>),
     /// [`Order::Mark`] was carried out, or failed for this reason.
     Marked(Result<(), String>),
     /// A shard has news of its partitions for the controller.

@@ -183,6 +183,7 @@ impl Quorum {
                 self.tell(now, ControllerInput::KnownLevel(node_id, level))
             }
             QuorumInput::ReplicaLimit(limit) => self.take_replica_limit(now, limit),
+            QuorumInput::ExpiryTime(ms) => self.tell(now, ControllerInput::ExpiryTime(ms)),
             QuorumInput::Marked(result) => self.marked(now, result, out),
             // Damaged metadata may give a lone broker a partition without a leader, or with other replicas.
             QuorumInput::Reports(_)
@@ -445,6 +446,7 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         | QuorumInput::Presence { .. }
         | QuorumInput::KnownLevel(..)
         | QuorumInput::ReplicaLimit(_)
+        | QuorumInput::ExpiryTime(_)
         | QuorumInput::Marked(_)
         | QuorumInput::Reports(_)
         | QuorumInput::Health(_)

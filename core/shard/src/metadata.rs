@@ -32,6 +32,7 @@ impl Shard {
         out: &mut ShardOutputs,
     ) {
         self.replicas.take_view(&view);
+        self.maintenance.clock.see_view(now.mono, &view);
         let mut gone: Vec<_> = delta
             .topics_deleted
             .values()

@@ -17,19 +17,17 @@ use super::{Shard, ShardOutputs};
 const TOLERANCE_MS: i64 = 3_600_000;
 /// A leap that lasts this long is taken for the truth, unless it waits for the operator.
 const HOLD_MS: i64 = 3_600_000;
-/// After a start of all nodes, the controller has fenced those that are away within this time.
-const FENCING_MS: i64 = 60_000;
 
 /// A wall clock that follows a leap ahead only when it has lasted. All clocks of a cluster can be wrong alike, so a
-/// leap that would empty a topic, also one of a coordinator, waits for the operator, unless another broker has seen that time
-/// pass (rule S8).
+/// leap that would empty a topic, also one of a coordinator, waits for the operator, unless the metadata says that the
+/// cluster has seen that time pass (rule S8).
 #[derive(Debug, Default, Clone, Copy)]
 pub(super) struct WallClock {
     /// When the wall clock was last believed.
     believed: Option<Now>,
     leap: Leap,
-    /// The leap has waited for the operator in an earlier process, so no absence explains it.
-    was_waiting: bool,
+    /// It has gone on from the time of an earlier process, or from that of the cluster.
+    is_resumed: bool,
 }
 
 /// What becomes of a wall clock that is ahead.
@@ -46,28 +44,24 @@ enum Leap {
 trait Judge {
     /// A time that has certainly come, in ms.
     fn confirmed_ms(&self) -> i64;
-    /// Whether a leap of this length to `wall_ms` must wait for the operator; `None` while that is not known.
-    fn needs_operator(&self, wall_ms: i64, ahead_ms: i64, was_waiting: bool) -> Option<bool>;
+    /// Whether a leap of this length must wait for the operator; `None` while that is not known.
+    fn needs_operator(&self, ahead_ms: i64) -> Option<bool>;
 }
 
 impl Shard {
     /// Lets expiry go on from the time that the last process has stored. The time between is a leap that has lasted.
-    pub fn resume_expiry(&mut self, now: Mono, stored_ms: i64, was_waiting: bool) {
-        self.maintenance.clock = WallClock {
-            was_waiting,
-            ..WallClock::resumed(now, stored_ms)
-        };
+    pub fn resume_expiry(&mut self, now: Mono, stored_ms: i64) {
+        self.maintenance.clock = WallClock::resumed(now, stored_ms);
     }
 
-    /// The time to store for the next process, in ms, whether a leap waits for the operator, and what people have to be told.
-    pub fn expiry_time(&mut self, now: Now) -> (i64, bool, Option<String>) {
+    /// The time to store for the next process, in ms, and what people have to be told. A new node has no such time while
+    /// it may still learn that of its cluster.
+    pub fn expiry_time(&mut self, now: Now) -> (Option<i64>, Option<String>) {
         let clock = &mut self.maintenance.clock;
         let (wall_ms, line) = clock.read_by(now, &self.replicas);
-        (
-            clock.believed.map_or(wall_ms, |it| it.wall_ms.max(wall_ms)),
-            clock.was_waiting || clock.leap == Leap::WaitsForOperator,
-            line,
-        )
+        let is_known = clock.is_resumed || self.replicas.try_view().is_some_and(|it| it.is_current);
+        let time_ms = clock.believed.map_or(wall_ms, |it| it.wall_ms.max(wall_ms));
+        (is_known.then_some(time_ms), line)
     }
 }
 
@@ -76,7 +70,15 @@ impl WallClock {
         Self {
             believed: Some(Now::new(now, stored_ms)),
             leap: Leap::HeldUntil(now),
-            was_waiting: false,
+            is_resumed: true,
+        }
+    }
+
+    /// A node that has stored no time goes on from that of its cluster.
+    pub(super) fn see_view(&mut self, now: Mono, view: &ClusterView) {
+        let of_cluster = view.image.history().expiry_ms();
+        if let Some(time_ms) = of_cluster.filter(|_| !self.is_resumed) {
+            *self = Self::resumed(now, time_ms);
         }
     }
 
@@ -128,7 +130,6 @@ impl WallClock {
     /// What the leap waits for, and a line when that changes. `None` if it counts.
     fn judge(self, now: Now, ahead_ms: i64, judge: &impl Judge) -> Option<(Leap, Option<String>)> {
         let ahead_s = ahead_ms / 1000;
-        let needs_operator = || judge.needs_operator(now.wall_ms, ahead_ms, self.was_waiting);
         Some(match self.leap {
             Leap::Unseen => {
                 let line = format!(
@@ -137,7 +138,7 @@ impl WallClock {
                 );
                 (Leap::HeldUntil(now.mono.plus_ms(HOLD_MS)), Some(line))
             }
-            Leap::HeldUntil(end) if end <= now.mono => match needs_operator() {
+            Leap::HeldUntil(end) if end <= now.mono => match judge.needs_operator(ahead_ms) {
                 None => (self.leap, None),
                 Some(false) => return None,
                 Some(true) => {
@@ -152,36 +153,23 @@ impl WallClock {
     }
 
     const fn believe(&mut self, now: Now) -> (i64, Option<String>) {
-        (self.believed, self.leap, self.was_waiting) = (Some(now), Leap::Unseen, false);
+        (self.believed, self.leap) = (Some(now), Leap::Unseen);
         (now.wall_ms, None)
     }
 }
 
 impl Judge for Replicas {
     fn confirmed_ms(&self) -> i64 {
-        self.try_view().map_or(0, |it| it.broker.clock_confirmed_ms)
+        self.try_view().map_or(0, |view| {
+            let of_cluster = view.image.history().expiry_ms();
+            of_cluster.unwrap_or(0).max(view.broker.clock_confirmed_ms)
+        })
     }
 
-    fn needs_operator(&self, wall_ms: i64, ahead_ms: i64, was_waiting: bool) -> Option<bool> {
-        let view: &ClusterView = self.try_view().filter(|it| it.is_current)?;
-        if !would_empty(view, ahead_ms) {
-            return Some(false);
-        }
-        let (left_ms, history) = (wall_ms.saturating_sub(ahead_ms), view.image.history());
-        let others = view.image.brokers().filter(|it| it.node_id != view.node_id);
-        let live_since = others.filter(|it| it.is_live());
-        let witness_ms = live_since
-            .filter_map(|it| history.since_ms(it.node_id))
-            .min();
-        // A node that was never away has had its leap while it ran, and so may the others.
-        let returned_ms = history.since_ms(view.node_id).filter(|it| *it > left_ms);
-        let Some((witness_ms, returned_ms)) = witness_ms.zip(returned_ms) else {
-            return Some(true);
-        };
-        if was_waiting || would_empty(view, witness_ms.saturating_sub(left_ms)) {
-            return Some(true);
-        }
-        (wall_ms.saturating_sub(returned_ms) > FENCING_MS).then_some(false)
+    /// A node that is no broker never knows: the brokers may have a shorter retention than its own settings say.
+    fn needs_operator(&self, ahead_ms: i64) -> Option<bool> {
+        let view = self.try_view().filter(|it| it.is_current)?;
+        Some(would_empty(view, ahead_ms))
     }
 }
 
@@ -198,7 +186,7 @@ fn would_empty(view: &ClusterView, leap_ms: i64) -> bool {
     ];
     let of_states = (states.into_iter())
         .filter_map(|(topic, most)| view.image.topic_by_name(topic).map(|_| most));
-    leap_ms > TOLERANCE_MS && of_topics.chain(of_states).any(|most| most <= leap_ms)
+    of_topics.chain(of_states).any(|most| most <= leap_ms)
 }
 
 #[cfg(test)]
@@ -216,7 +204,7 @@ mod tests {
             self.0
         }
 
-        fn needs_operator(&self, _wall_ms: i64, ahead_ms: i64, _was_waiting: bool) -> Option<bool> {
+        fn needs_operator(&self, ahead_ms: i64) -> Option<bool> {
             Some(ahead_ms >= 7 * DAY_MS)
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::{ClusterTime, NodeId, Now};
+use chronik_model::{ClusterTime, Mono, NodeId, Now};
 
 use crate::cause::Cause;
 use crate::controller_io::ControllerInput;
@@ -12,16 +12,16 @@ use crate::record::MetadataRecord;
 
 /// Events that one entry takes beside its records. They stay below 10 KiB.
 const EVENTS_PER_ENTRY: usize = 32;
-/// A wall clock that is set by more than this has leapt.
-const LEAP_MS: i64 = 3_600_000;
+/// The time that expiry goes by is recorded anew when it has moved by this much. Nodes take up to an hour for no leap.
+const EXPIRY_STEP_MS: u64 = 600_000;
 
 /// Makes the history's events from the controller's inputs and records.
 #[derive(Debug, Default)]
 pub(super) struct Witness {
     wall_ms: i64,
-    clock: Option<ClusterTime>,
-    /// Where the wall clock has last leapt to, until this node has led.
-    leapt_to_ms: Option<i64>,
+    /// Whether the host tells the time that expiry goes by on this node, and that time once it has one.
+    records_expiry: bool,
+    expiry: Option<ClusterTime>,
     /// Why this node would succeed the controller that it knew last; `None` before it knew any.
     vacancy: Option<Cause>,
 }
@@ -30,11 +30,6 @@ impl Witness {
     /// Sees an input before the controller does. `leader` is Raft's until then.
     pub(super) fn see(&mut self, now: Now, input: &ControllerInput, leader: Option<NodeId>) {
         self.wall_ms = now.wall_ms;
-        let clock = ClusterTime::of(now.mono, now.wall_ms);
-        let has_leapt = |old: ClusterTime| old.0.abs_diff(clock.0) > LEAP_MS.unsigned_abs();
-        if self.clock.replace(clock).is_some_and(has_leapt) {
-            self.leapt_to_ms = Some(now.wall_ms);
-        }
         if let ControllerInput::Peer(message) = input {
             if message.is_hand_over() {
                 self.vacancy = Some(Cause::Stuck);
@@ -74,17 +69,18 @@ impl Witness {
         })))
     }
 
-    /// No broker has seen the time pass that the clocks have leapt over, so each is live only since then (rule S8).
-    pub(super) fn after_leap(&mut self, image: &MetadataImage) -> Vec<MetadataRecord> {
-        let Some(leapt_to_ms) = self.leapt_to_ms.take() else {
-            return Vec::new();
-        };
-        let seen = leapt_to_ms.saturating_sub(LEAP_MS)..self.wall_ms.saturating_add(LEAP_MS);
-        let is_stale =
-            |id: &NodeId| (image.history().since_ms(*id)).is_some_and(|it| !seen.contains(&it));
-        let live = image.brokers().filter(|it| it.is_live());
-        let stale = live.map(|it| it.node_id).filter(is_stale);
-        Vec::from_iter(stale.map(|id| MetadataRecord::Happened(Event::Broker(id, leapt_to_ms))))
+    pub(super) fn take_expiry_time(&mut self, now: Mono, time_ms: Option<i64>) {
+        self.records_expiry = true;
+        self.expiry = time_ms.map(|it| ClusterTime::of(now, it));
+    }
+
+    /// The record of the time that expiry goes by, if one is due. A leap that this node does not count is not in it (rule S8).
+    pub(super) fn expiry_record(&self, now: Now, image: &MetadataImage) -> Option<MetadataRecord> {
+        let recorded = image.history().expiry_ms();
+        let latest = self.expiry.map(|it| it.at(now.mono)).max(recorded);
+        let time_ms = latest.map_or(now.wall_ms, |it| it.min(now.wall_ms));
+        let is_due = recorded.is_none_or(|it| it.abs_diff(time_ms) >= EXPIRY_STEP_MS);
+        (self.records_expiry && is_due).then_some(MetadataRecord::Happened(Event::Expiry(time_ms)))
     }
 
     /// The events of records that are about to be replayed on `image`.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use chronik_disk::os_disk::OsDisk;
 use chronik_model::Mono;
-use chronik_node::Shard;
+use chronik_node::{QuorumInput, Shard};
 use chronik_runtime::log;
 use chronik_settings::ServerConfig;
 use chronik_storage::disk::replace_file;
@@ -17,17 +17,15 @@ use crate::hub::Hub;
 
 /// It has the milliseconds since 1970, as text.
 const FILE: &str = "expiry-time";
-/// Follows them while a leap waits for the operator.
-const WAITING: &str = " unconfirmed";
 /// A time that is older by this much is no leap yet.
 const INTERVAL: Duration = Duration::from_secs(30 * 60);
 
-/// A directory without that file begins with the clock's time.
+/// A directory without that file begins with the time of its cluster, or else with that of the clock.
 pub(super) fn resume(data_dir: &Path, shards: &mut [Shard], now: Mono) {
     let text = std::fs::read_to_string(data_dir.join(FILE)).unwrap_or_default();
-    if let Ok(stored_ms) = text.trim().trim_end_matches(WAITING).parse() {
+    if let Ok(stored_ms) = text.trim().parse() {
         for shard in shards {
-            shard.resume_expiry(now, stored_ms, text.contains(WAITING));
+            shard.resume_expiry(now, stored_ms);
         }
     }
 }
@@ -51,17 +49,17 @@ pub(super) fn keep(hub: &Arc<Hub>, config: &ServerConfig) -> Result<(), Failure>
 
 fn store(hub: &Hub, data_dir: &Path) {
     let read = |index| Some(hub.shard(index)?.expiry_time(hub.clock.now()));
-    let (times, waits, lines): (Vec<i64>, Vec<bool>, Vec<Option<String>>) =
+    let (times, lines): (Vec<Option<i64>>, Vec<Option<String>>) =
         (0..hub.shard_count()).filter_map(read).collect();
-    let mark = if waits.contains(&true) { WAITING } else { "" };
     if let Some(line) = lines.into_iter().flatten().next() {
         log!(WARN, "{line}");
     }
-    if let Some(time_ms) = times.into_iter().min() {
-        let (mut disk, text) = (
-            OsDisk::new(data_dir.to_owned()),
-            format!("{time_ms}{mark}\n"),
-        );
+    let time_ms = times.into_iter().min().flatten();
+    if hub.links().is_some() {
+        hub.step_quorum(QuorumInput::ExpiryTime(time_ms));
+    }
+    if let Some(time_ms) = time_ms {
+        let (mut disk, text) = (OsDisk::new(data_dir.to_owned()), format!("{time_ms}\n"));
         // With an older time in the file, a start deletes later, never earlier.
         drop(replace_file(&mut disk, FILE, text.as_bytes()));
     }
