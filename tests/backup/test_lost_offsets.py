@@ -163,6 +163,22 @@ def test_two_restores_of_one_snapshot_give_no_offset_twice(started, tmp_path: Pa
     assert_reads_on(second, "orders", Logs(first).offset("orders", LATEST))
 
 
+def test_a_gap_that_takes_several_tries_is_whole_and_no_lag(started, cluster: Cluster, tmp_path: Path):
+    source = started()
+    create_topic(source.bootstrap, "orders")
+    write(source.bootstrap, "orders", ["kept"] * 3)
+    commit(source.bootstrap, "behind", [TopicPartition("orders", 0, 1)])
+    output_of(source.bootstrap, "backup", "create", tmp_path / "backup")
+    snapshot, days = read_snapshot(tmp_path / "backup", 1), 200
+    write_snapshot(tmp_path / "backup", snapshot | {"time_ms": snapshot["time_ms"] - days * 86_400_000})
+    output_of(cluster.start().bootstrap, "backup", "restore", tmp_path / "backup")
+    leader = cluster.leader("orders")
+
+    assert_reads_on(leader, "orders", days * 86_400 * 10_000)
+
+    watch("the lag", lambda: lags(leader), lambda it: it.get("behind") == 2 + len(NEW))
+
+
 def test_a_recovered_survivor_gives_no_offset_twice(cluster: Cluster):
     cluster.start()
     first, second, survivor = cluster.nodes

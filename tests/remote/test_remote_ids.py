@@ -2,6 +2,7 @@
 
 import json
 import struct
+import subprocess
 from collections.abc import Callable
 from itertools import pairwise
 from pathlib import Path
@@ -10,16 +11,19 @@ import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewTopic
 
-from backup.backups import orders, produce
+from backup.backups import orders, produce, read_snapshot, write_snapshot
 from mirror.mirrors import Logs
+from remote.fake_s3 import URL, FakeS3, full, sound
 from remote.remotes import LAST_UPLOADED, configure, edge, remote, status_of, wait_trouble, wait_uploaded, with_bucket
 from remote.test_remote_recover import KEPT, go_back, save, upload, wait_stopped
 from remote.test_remote_transactions import TRANSACTIONS, Writer
 from schemas.registries import call, fixed, register
+from support import raw, wire
 from support.admin import create_topic
+from support.batches import batch_of
 from support.clusters import Cluster
-from support.commands import command, output_of
-from support.deadline import watch
+from support.commands import command, command_line, output_of
+from support.deadline import PATIENCE_S, watch
 from support.harness import Broker
 from support.logs import LATEST, logs_of
 from support.reading import messages
@@ -32,6 +36,7 @@ PATIENT = {"chronik.remote.upload.ms": "3600000"}
 URGENT = KEPT | {"local.retention.ms": "1"}
 # The end of what the bucket has of `write_long_transaction`.
 LONG_END = 191
+NOT_LEADER, NOT_ENOUGH_REPLICAS = 6, 19
 
 
 def tier_schemas(bootstrap: str, *more: str) -> None:
@@ -70,6 +75,63 @@ def test_no_offset_is_given_twice_in_three_recoveries(started, tmp_path, returns
         for topic, uploaded in (("plain", 0), ("orders", 100)):
             produce(broker.bootstrap, topic, orders(0, 1))
             assert Logs(broker).offset(topic, LATEST) == uploaded + number * 10**9 + 1
+
+
+def test_a_recovered_cluster_takes_no_record_before_a_catalog_has_its_gap(started, store: FakeS3):
+    broker = started(URL)
+    create_topic(broker.bootstrap, "plain")
+    create_topic(broker.bootstrap, "orders", 1, KEPT)
+    upload(broker.bootstrap, 0)
+    broker.kill9()
+    store.fault = full
+    broker = started(URL)
+    with subprocess.Popen(command_line(broker.bootstrap, "remote", "recover", URL)) as recovery:
+        try:
+            watch("the topic", lambda: edge(broker, "orders", LATEST), lambda it: it == 100)
+            wait_trouble(broker.bootstrap, "catalog can not be kept up")
+        finally:
+            recovery.kill()
+
+    def write(topic: str) -> int:
+        with wire.Connection(broker.port, PATIENCE_S) as connection:
+            ask = lambda: raw.produce(connection, topic, 0, batch_of([b"lost"]).encode())
+            return watch("a leader", ask, lambda code: code != NOT_LEADER)
+
+    assert write("plain") == write("orders") == NOT_ENOUGH_REPLICAS
+    broker.restart()
+    assert write("plain") == NOT_ENOUGH_REPLICAS
+
+    store.fault = sound
+    produce(broker.bootstrap, "plain", orders(0, 1))
+    broker.kill9()
+    broker = started(URL)
+    output_of(broker.bootstrap, "remote", "recover", URL)
+    produce(broker.bootstrap, "plain", orders(0, 1))
+    assert Logs(broker).offset("plain", LATEST) == 2 * 10**9 + 1
+
+
+# A leader writes a gap for 158 days in one step. The recovery adds more than one day.
+@pytest.mark.parametrize("days_old", [157, 400])
+def test_a_recovery_leaves_its_gap_behind_a_long_one_of_a_restore(started, tmp_path, days_old):
+    source, bucket, backup = started(tmp_path / "other"), tmp_path / "bucket", tmp_path / "backup"
+    create_topic(source.bootstrap, "plain")
+    produce(source.bootstrap, "plain", orders(0, 3))
+    output_of(source.bootstrap, "backup", "create", backup)
+    snapshot = read_snapshot(backup, 1)
+    write_snapshot(backup, snapshot | {"time_ms": snapshot["time_ms"] - days_old * 86_400_000})
+    lost = started(bucket)
+    output_of(lost.bootstrap, "backup", "restore", backup)
+    produce(lost.bootstrap, "plain", orders(0, 1))
+    end = Logs(lost).offset("plain", LATEST)
+    create_topic(lost.bootstrap, "orders", 1, KEPT)
+    upload(lost.bootstrap, 0)
+    lost.kill9()
+
+    new = started(bucket)
+    output_of(new.bootstrap, "remote", "recover", bucket)
+    produce(new.bootstrap, "plain", orders(0, 1))
+
+    assert Logs(new).offset("plain", LATEST) == end + 10**9
 
 
 def test_records_come_back_with_their_schemas(started, tmp_path):

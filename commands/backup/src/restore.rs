@@ -16,9 +16,8 @@ use chronik_cli::CommandError;
 use chronik_cli::report::{Report, count, size};
 use chronik_cli::transfer::cluster::Cluster;
 use chronik_cli::transfer::work::Work;
-use chronik_client::ClientError;
 use chronik_model::gap::Gap;
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicPartition, calendar};
+use chronik_model::{Offset, PartitionIndex, TopicPartition, calendar};
 use serde_json::json;
 
 use crate::args::RestoreOptions;
@@ -162,28 +161,20 @@ fn carry_out(
     Ok(cluster.finish(ids)?)
 }
 
-/// Leaders leave the gaps when new records come. Where the feature version, the user's rights or their length do not allow
-/// that, the restore writes them itself.
+/// Leaders leave the gaps when new records come. Where the feature version does not allow that, the restore writes them itself.
 fn leave_gaps(
     fillings: &mut [Filling<'_>],
     length: i64,
     cluster: &mut Cluster,
 ) -> Result<(), CommandError> {
-    /// A leader writes no more before one record.
-    const LONGEST_PLANNED: i64 = 64 * i32::MAX as i64;
     if length == 0 {
         return Ok(());
     }
     let behind = |it: &Filling<'_>| it.source.gap_end.unwrap_or(it.end).saturating_add(length);
-    let is_short = |it: &Filling<'_>| behind(it).saturating_sub(it.end) <= LONGEST_PLANNED;
-    if fillings.iter().all(is_short) && cluster.has_form(Gap::FORM)? {
+    if cluster.has_form(Gap::FORM)? {
         let gap = |it: &Filling<'_>| Gap::planned(Offset(it.end), Offset(behind(it)));
         let gaps = Vec::from_iter(fillings.iter().map(|it| (it.partition, gap(it))));
-        let denied = Some(ErrorCode::ClusterAuthorizationFailed.code());
-        match cluster.plan_gaps(&gaps) {
-            Err(ClientError::Refused { code, .. }) if code == denied => {}
-            result => return Ok(result?),
-        }
+        return Ok(cluster.plan_gaps(&gaps)?);
     }
     for filling in fillings {
         filling.end = behind(filling);

@@ -25,6 +25,8 @@ pub struct MetadataDelta {
     pub heads_changed: BTreeSet<TopicPartition>,
     /// The catalogs of tiered storage changed, or the deleted topics that still have objects.
     pub catalogs_changed: bool,
+    /// A catalog has the result of a recovery.
+    pub recovery_ended: bool,
     /// New topics.
     pub topics_created: BTreeSet<TopicId>,
     /// Topics that are gone, as they last were.

@@ -149,6 +149,8 @@ pub enum TierRecord {
         /// In the order of their offsets.
         gaps: Vec<Gap>,
     },
+    /// A recovery or a claim begins. The next catalog that is published ends it. Level 4.
+    Recovering,
 }
 
 fields! { own:
@@ -175,6 +177,7 @@ fields! { own:
         7 => Holdings { partition, holdings },
         10 => Attach(record),
         11 => Gaps { partition, gaps },
+        12 => Recovering,
     }
 }
 
@@ -188,6 +191,7 @@ pub(crate) struct Tiers {
     attached: attached::Attached,
     leavers: Leavers,
     gaps: OrdMap<TopicPartition, Vec<Gap>>,
+    is_recovering: bool,
 }
 
 impl MetadataImage {
@@ -220,6 +224,12 @@ impl MetadataImage {
     #[must_use]
     pub const fn catalogs(&self) -> &Catalogs {
         &self.tiers.catalogs
+    }
+
+    /// Whether a recovery or a claim has begun, and no catalog has its result yet. Never below level 4.
+    #[must_use]
+    pub const fn is_recovering(&self) -> bool {
+        self.tiers.is_recovering
     }
 
     /// The deleted topics that may still have objects, each with whether a published catalog says that it is deleted.
@@ -298,6 +308,10 @@ impl MetadataImage {
                 return self.replay_gaps(*partition, gaps, delta);
             }
             TierRecord::Attach(record) => return self.replay_attach(record, delta),
+            TierRecord::Recovering if self.level < Gap::FORM.level() => {
+                return Err(ReplayError::BeforeLevel);
+            }
+            TierRecord::Recovering => self.tiers.is_recovering = true,
             TierRecord::Catalogs(catalogs) => self.tiers.catalogs = catalogs.clone(),
             TierRecord::Published(as_of) => self.tiers.publish(*as_of, delta),
             TierRecord::Deleted { topic_id, at } => {
@@ -343,6 +357,7 @@ impl Tiers {
             .chain(self.attached.records())
             .chain(self.leavers.records())
             .chain(gaps)
+            .chain(self.is_recovering.then_some(TierRecord::Recovering))
     }
 
     /// The topic is deleted by the entry at `at`.
@@ -379,6 +394,8 @@ impl Tiers {
 
     fn publish(&mut self, as_of: Offset, delta: &mut MetadataDelta) {
         self.published_below = as_of;
+        // A stop takes no attempt, and its end forgets the earlier ones. So this catalog was made after it.
+        delta.recovery_ended |= std::mem::take(&mut self.is_recovering);
         for (partition, before) in &self.heads.clone() {
             let mut heads = **before;
             heads.publish(as_of);

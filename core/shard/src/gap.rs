@@ -2,9 +2,9 @@
 
 use chronik_controller::{ControllerRequest, TierRequest, TopicImage};
 use chronik_messages::{Asker, Message, QuorumInput};
-use chronik_model::Offset;
 use chronik_model::batch::{BatchBuilder, BatchHeader};
 use chronik_model::gap::{self, Gap};
+use chronik_model::{ErrorCode, Offset};
 use chronik_storage::LogSlot;
 use chronik_storage::store::LogAppend;
 
@@ -13,7 +13,7 @@ use crate::replicas::Replicas;
 
 /// Most offsets of one batch without records.
 const BATCH_OFFSETS: i64 = i32::MAX as i64;
-/// Most such batches in a row. Each takes a segment, and a log that is further behind gets the rest with its next record.
+/// Most such batches in a row. Each takes a segment, and a log that is further behind gets the rest when its producer retries.
 const MAX_BATCHES: usize = 64;
 
 impl Replicas {
@@ -32,14 +32,27 @@ impl Replicas {
         led.gap_end = end;
     }
 
-    /// The first new record is about to be appended.
+    /// The first new record is about to be appended. Its producer has to retry until the gap is whole, and after a recovery
+    /// until a catalog has the gap: the next recovery would otherwise leave the same one.
     #[cold]
-    pub(crate) fn write_gap(&mut self, slot: LogSlot) {
-        let (start, end) = (self.held_log(slot).log_end, self.led(slot).gap_end);
-        self.led_mut(slot).unreported_gap = Some(Gap::planned(start, end));
+    pub(crate) fn write_gap(&mut self, slot: LogSlot) -> Result<(), ErrorCode> {
+        if self.view().image.is_recovering() {
+            return Err(ErrorCode::NotEnoughReplicas);
+        }
+        let (log_end, led) = (self.held_log(slot).log_end, self.led_mut(slot));
+        // An earlier try, also at another leader, has written batches of the full length.
+        let is_begun =
+            |start: &Offset| *start < log_end && log_end.since(*start) % BATCH_OFFSETS == 0;
+        let start = led.unreported_gap.map(|it| it.start).filter(is_begun);
+        let gap = Gap::planned(start.unwrap_or(log_end), led.gap_end);
+        led.unreported_gap = Some(gap);
         self.store.end_run();
-        self.skip_to(slot, end);
+        self.skip_to(slot, gap.end);
         self.store.end_run();
+        match self.held_log(slot).log_end < gap.end {
+            true => Err(ErrorCode::NotEnoughReplicas),
+            false => Ok(()),
+        }
     }
 
     /// Covers the offsets up to `end` with empty batches, such as compaction leaves. Consumers step over them.

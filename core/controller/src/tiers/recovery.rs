@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use chronik_model::config::TopicTiering;
+use chronik_model::gap::Gap;
 use chronik_model::rng::Rng;
 use chronik_model::tier::{
     CatalogPartitions, CatalogToken, CatalogTopic, Catalogs, Head, Heads, Recovery,
@@ -45,9 +46,9 @@ pub(super) fn decide(context: &Context<'_>, rng: &mut Rng, step: &Recovery, at: 
                 ..catalogs.clone()
             });
             let leap = crate::producer_ids::leap(context, rng);
-            Ok(std::iter::once(MetadataRecord::Tier(stop))
-                .chain(leap)
-                .collect())
+            let has_gaps = context.image.level() >= Gap::FORM.level();
+            let records = std::iter::once(stop).chain(has_gaps.then_some(TierRecord::Recovering));
+            Ok(records.map(MetadataRecord::Tier).chain(leap).collect())
         }
         Recovery::Gaps(gaps) => super::gaps::plan(context.image, gaps),
         // The answer to this step was lost.

@@ -89,7 +89,8 @@ impl Publishing {
 
     fn has_news(&mut self, cx: &mut Context<'_>) -> bool {
         let image = &*cx.view.image;
-        let waits = image.all_heads().any(|(_, heads)| !heads.is_published())
+        let waits = image.is_recovering()
+            || image.all_heads().any(|(_, heads)| !heads.is_published())
             || image.deleted_tiered_topics().any(|it| !it.1);
         if waits || self.published.is_none() || image.catalogs().has_only_claim() {
             return true;

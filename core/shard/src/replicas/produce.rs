@@ -219,7 +219,7 @@ impl Replicas {
             }
         }
         if self.held_log(slot).log_end < self.led(slot).gap_end {
-            self.write_gap(slot);
+            self.write_gap(slot)?;
         }
         // The time that is stored is the one that is told, also while the wall clock is adjusted.
         let log = self.held_log(slot);
