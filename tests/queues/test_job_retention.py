@@ -1,16 +1,21 @@
 """Retention and compaction spare a job until it has been due for the whole retention."""
 
 import json
+import random
+import time
+from pathlib import Path
 
 import pytest
 
 from queues.conftest import QUICK
 from queues.jobs import ANY_TIME, DELAY, HOUR_MS, finish, get, jobs
 from queues.sharing import RELEASE, Member, Queue
-from queues.test_dead_letters import read
+from queues.test_dead_letters import AGREES, read
 from queues.test_delay import log_start
+from queues.test_redrive import give_up, redrive
 from queues.test_share_commands import run
-from support.batches import now_ms
+from remote.remotes import wait_stopped_with, wait_uploaded, with_bucket
+from support.batches import batch_of, now_ms
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import SMALL_JOURNAL
@@ -18,6 +23,7 @@ from support.harness import SMALL_JOURNAL
 pytestmark = pytest.mark.chronik_only
 
 BACKOFF = "chronik.share.redelivery.backoff.ms"
+COPIES = "errors.deadletterqueue.copy.record.enable"
 DAY_MS = 24 * HOUR_MS
 EAGER = SMALL_JOURNAL | QUICK | {"log.retention.check.interval.ms": "50", "log.cleaner.backoff.ms": "50"}
 # Each batch with a later timestamp begins a segment.
@@ -90,8 +96,17 @@ def test_retention_does_not_count_back_offs(start_broker, topic: str, delay_ms: 
     assert log_start(queue) == 1
 
 
-def test_retention_spares_the_jobs_of_a_topic_that_is_created_again(start_broker, topic: str) -> None:
-    at = start_broker(EAGER).bootstrap
+@pytest.mark.parametrize("are_uploads_stopped", [False, True])
+def test_retention_spares_the_jobs_of_a_topic_that_is_created_again(
+    start_broker, topic: str, tmp_path: Path, are_uploads_stopped: bool
+) -> None:
+    at = start_broker(with_bucket(tmp_path) | EAGER).bootstrap
+    if are_uploads_stopped:
+        owner = start_broker(with_bucket(tmp_path)).bootstrap
+        Queue(owner, "tiered", config={"remote.storage.enable": "true"}).produce(1)
+        wait_uploaded(owner, "tiered", is_evicted=False)
+        Queue(at, "tiered", config={"remote.storage.enable": "true"}).produce(1)
+        wait_stopped_with(at, "tiered storage is stopped")
     queue = Queue(at, topic, settings={DELAY: 30 * DAY_MS})
     begin(queue)
     run(queue, "topic", "delete", topic)
@@ -103,6 +118,47 @@ def test_retention_spares_the_jobs_of_a_topic_that_is_created_again(start_broker
 
     wait_until("the retention of a topic that the group does not read", PATIENCE_S, lambda: log_start(other))
     assert log_start(queue) == 0
+
+
+def test_retention_spares_the_jobs_of_a_topic_that_is_restored_without_its_group(
+    start_broker, topic: str, tmp_path: Path
+) -> None:
+    at = start_broker(EAGER).bootstrap
+    queue, other = (Queue(at, name, config=KEEPS_ALL) for name in (topic, f"{topic}-other"))
+    for it in (queue, other):
+        it.append(jobs([now_ms() - 8 * DAY_MS]))
+    run(queue, "backup", "create", tmp_path)
+    queue.configure({DELAY: 30 * DAY_MS})
+    begin(queue)
+    run(queue, "topic", "delete", topic)
+    run(queue, "backup", "restore", tmp_path, "--topic", topic)
+
+    for it in (queue, other):
+        limit(it, f"retention.ms={7 * DAY_MS}")
+
+    wait_until("the retention of a topic that the group does not read", PATIENCE_S, lambda: log_start(other))
+    assert log_start(queue) == 0
+
+
+@pytest.mark.parametrize("copies", [True, False], ids=["too-large", "no-copies"])
+def test_retention_spares_a_job_whose_dead_letter_has_no_copy(start_broker, topic: str, copies: bool) -> None:
+    broker = start_broker(EAGER)
+    settings = {DELAY: 30 * DAY_MS, "share.delivery.count.limit": 2}
+    settings |= {"errors.deadletterqueue.topic.name": f"dlq.{topic}", COPIES: str(copies).lower()}
+    letters = Queue(broker.bootstrap, f"dlq.{topic}", config=AGREES)
+    queue = Queue(broker.bootstrap, topic, settings=settings, config=KEEPS_ALL)
+    queue.append(jobs([now_ms() - 38 * DAY_MS]))
+    # It fits into its topic, and with the headers of a dead letter into none.
+    queue.append(batch_of([random.Random(1).randbytes(1_048_500)], first_timestamp=now_ms() - 31 * DAY_MS))
+    give_up(queue, 2)
+    queue.wait_drained()
+    assert read(letters)[-1].value() is None
+
+    let_retention_pass(queue)
+    # The first check does not know yet that the group has finished.
+    time.sleep(0.5)
+
+    assert log_start(queue) == 1 and redrive(queue) == 1
 
 
 @pytest.mark.parametrize("setting", ["retention.bytes=1", "cleanup.policy=compact"])

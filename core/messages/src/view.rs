@@ -408,7 +408,7 @@ impl Topics for ViewTopics<'_> {
 
     fn comes_with_groups(&self, name: &str) -> bool {
         let topic = self.0.image.topic_by_name(name);
-        self.0.image.catalogs().is_stopped
+        self.0.image.is_recovering()
             || topic.is_some_and(|it| it.is_mirrored() || it.is_restoring())
     }
 

@@ -6,6 +6,9 @@
 //! they have answered.
 //!
 //! A job is not due in a back-off, nor was it before its wait was shortened. Only the history of settings knows that wait.
+//!
+//! A dead letter may lack a copy of its job, which a redrive then reads from the log. No state says which jobs those are. So
+//! for a group with dead letters, `retention.ms` counts from the due time of its finished jobs too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -104,9 +107,19 @@ impl JobHolds {
         let waiting = groups.filter(|(_, own)| own.keys().any(|it| is_of_waits(it)));
         let present = waiting.map(|(name, _)| (name.as_str(), view.share_config(name)));
         let present = present.filter_map(|(name, it)| Some((name, longest_wait_ms(&it)?)));
+        // A limit of size, and compaction, must not wait for finished jobs.
+        let goes_by_age =
+            retention_ms.is_some() && config.retention_bytes.is_none() && !config.cleanup_compact;
         for (name, waits_ms) in present.chain(former) {
             let group = name.into();
-            match self.need(now, ShareKey { group, partition }, end) {
+            let mut need = self.need(now, ShareKey { group, partition }, end);
+            if let Need::From(from) = &mut need
+                && goes_by_age
+                && view.share_config(name).dead_letters.is_some()
+            {
+                *from = Offset::ZERO;
+            }
+            match need {
                 Need::From(from) if from < end => {
                     let since_ms = due_since_ms.saturating_sub(waits_ms);
                     let own = JobHold { from, since_ms };

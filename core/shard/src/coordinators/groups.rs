@@ -7,7 +7,7 @@ mod upload;
 
 use std::sync::Arc;
 
-use chronik_controller::MetadataDelta;
+use chronik_controller::{MetadataDelta, MetadataImage};
 use chronik_coordinator::{Coordinator, GroupConfig, GroupCoordinator, GroupRequest};
 use chronik_messages::{ClusterView, OFFSETS_TOPIC};
 use chronik_model::config::{ConsumerTimes, StreamsSettings};
@@ -61,7 +61,7 @@ impl Kind for GroupCoordinator {
                 hosted.machine.hasten_retention(now.mono);
             }
         }
-        if !delta.topics_created.is_empty() || delta.reset {
+        if may_end_a_wait(&cx.replicas.view().image, delta) {
             for slot in host.slots_where(|hosted| hosted.state == State::Ready) {
                 host.get_mut(slot).machine.topics_created(now.mono);
                 host.run_timers(now, slot, cx);
@@ -95,6 +95,16 @@ impl Coordinating<'_> {
     pub(crate) fn ask_group(mut self, now: Now, request: CoordinatorRequest<GroupRequest>) {
         self.all.groups.ask(now, request, &mut self.cx);
     }
+}
+
+/// Whether a topic is new, or may no longer be filled by a mirror, a restore or a recovery.
+fn may_end_a_wait(image: &MetadataImage, delta: &MetadataDelta) -> bool {
+    let mut changed = delta.topic_configs_changed.iter();
+    !delta.topics_created.is_empty()
+        || delta.reset
+        || delta.mirrors_changed
+        || delta.recovery_ended
+        || changed.any(|id| image.topic(*id).is_some_and(|it| it.restore.is_some()))
 }
 
 fn config(view: &ClusterView) -> GroupConfig {
