@@ -53,7 +53,7 @@ pub(crate) fn render(rows: &[Row<'_>]) -> String {
 
 /// Bars begin at zero. None is shorter than a pixel.
 fn panel(row: &Row<'_>) -> String {
-    let words = row.words().replace('`', "");
+    let words = row.title().replace('`', "");
     let words = words.replace('&', "&amp;").replace('<', "&lt;");
     let better = if row.metric.is_more_better() {
         "more"

@@ -249,21 +249,22 @@ impl Node {
             return Ok(Vec::new());
         };
         let both = format!("PLAINTEXT://{},SSL://{tls}", self.address.clients);
-        let mut listeners = both.clone();
+        let own = |key: &str| format!("listener.name.ssl.ssl.{key}");
+        let keystore = keystore(race)?.display().to_string();
+        let mut settings = vec![
+            ("advertised.listeners".to_owned(), both.clone()),
+            (own("keystore.type"), "PEM".to_owned()),
+            (own("keystore.location"), keystore),
+            (own("cipher.suites"), "TLS_AES_128_GCM_SHA256".to_owned()),
+        ];
+        let mut listeners = both;
         if self.product == Product::Kafka {
             listeners += &format!(",CONTROLLER://{}", self.address.quorum);
+            let map = "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,SSL:SSL";
+            settings.push(("listener.security.protocol.map".to_owned(), map.to_owned()));
         }
-        let own = |key: &str| format!("listener.name.ssl.ssl.{key}");
-        Ok(vec![
-            ("listeners".to_owned(), listeners),
-            ("advertised.listeners".to_owned(), both),
-            (own("keystore.type"), "PEM".to_owned()),
-            (
-                own("keystore.location"),
-                keystore(race)?.display().to_string(),
-            ),
-            (own("cipher.suites"), "TLS_AES_128_GCM_SHA256".to_owned()),
-        ])
+        settings.push(("listeners".to_owned(), listeners));
+        Ok(settings)
     }
 }
 

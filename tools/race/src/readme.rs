@@ -25,11 +25,20 @@ impl Row<'_> {
     }
 
     /// The workload in Markdown, in words that need no other row. They leave out the number of nodes.
-    pub(crate) fn words(&self) -> &str {
+    fn words(&self) -> &str {
         let plan = Plan::of(self.report.race);
         let on_page = plan.page.iter().find(|it| it.0 == self.id).map(|it| &it.1);
         let words = plan.readme_words.get(self.id).or(on_page);
         words.map_or(self.id, String::as_str)
+    }
+
+    /// The same at the beginning of a line.
+    pub(crate) fn title(&self) -> String {
+        let mut title = self.words().to_owned();
+        if let Some(first) = title.get_mut(..1) {
+            first.make_ascii_uppercase();
+        }
+        title
     }
 
     /// The workload, and by how much Kafka is ahead in it.
@@ -118,7 +127,7 @@ fn table(rows: &[Row<'_>]) -> String {
         let cells = row
             .medians()
             .map(|it| it.map(numbers::rough).unwrap_or_default());
-        let (words, figure, cells) = (row.words(), row.metric.title(), cells.join(" | "));
+        let (words, figure, cells) = (row.title(), row.metric.title(), cells.join(" | "));
         let _infallible = writeln!(out, "| {words} | {figure} | {cells} |");
     }
     out
@@ -126,7 +135,7 @@ fn table(rows: &[Row<'_>]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{Metric, Report, chart_of, kafka_ahead};
+    use super::{Metric, Report, chart_of, headlines, kafka_ahead};
     use super::{Plan, Race, publish, put_in};
     use crate::figures::{Figures, Sample, tests::sample};
     use crate::names::System;
@@ -180,6 +189,30 @@ mod tests {
             "{readme}"
         );
         assert!(readme.contains("ahead in 3 of [all 3 figures]"), "{readme}");
+    }
+
+    #[test]
+    fn the_headline_begins_with_consumers_and_leaves_out_what_kafka_lacks() {
+        let of = |race, values: &[(&str, System, Metric)]| {
+            let samples = values.iter().map(|&(workload, system, metric)| Sample {
+                workload: workload.to_owned(),
+                ..sample(system, metric, 0, 1.0)
+            });
+            Report {
+                race,
+                figures: Figures::of(&Vec::from_iter(samples)),
+                ..report()
+            }
+        };
+        let both = |id, metric| [System::Chronik, System::Kafka].map(|it| (id, it, metric));
+        let mut day = Vec::from(both("U1 2k/s", Metric::CpuUs));
+        day.push(("U1 2k/s", System::Chronik, Metric::ArrivalP99Ms));
+        let reports = [
+            of(Race::Three, &both("J2 leader", Metric::GapS)),
+            of(Race::Day, &day),
+        ];
+        let rows = Vec::from_iter(headlines(&reports).iter().map(|it| it.metric));
+        assert_eq!(rows, [Metric::CpuUs, Metric::GapS]);
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::figures::{Figures, Sample};
 use crate::names::{Metric, Race, Subject, System};
 use crate::numbers;
 use crate::plan::{Life, Plan};
+use crate::stats::Spread;
 use crate::three::{ALL_LOADS, FEWEST_PARTS};
 
 const PROBLEM_CHARS: usize = 240;
@@ -132,7 +133,6 @@ impl Report {
         let sync = self
             .figures
             .find("start", Subject::Chronik, Metric::DeviceSyncUs);
-        let warm_up = (self.warm_up_s).map(|it| format!(", after a warm-up of {it} s"));
         format!(
             "Run: {}, commit {}, {} rounds of {} s, beside Apache Kafka {} on {}{}.\n\
              Machine: {} x {}, {} GB, Linux {}, {}. A synced write of 4 KiB takes {} us.",
@@ -142,7 +142,7 @@ impl Report {
             self.seconds,
             self.fact("kafka"),
             self.fact("java"),
-            warm_up.unwrap_or_default(),
+            self.warmth().unwrap_or_default(),
             self.fact("cpus"),
             self.fact("cpu"),
             self.fact("memory_gb"),
@@ -150,6 +150,17 @@ impl Report {
             self.fact("disk"),
             numbers::spread(sync),
         )
+    }
+
+    /// How long Kafka was warmed up, and how much its JVMs still compiled in the workloads.
+    fn warmth(&self) -> Option<String> {
+        let shares = self.figures.0.iter().filter(|it| it.of == Subject::Kafka);
+        let shares = shares.filter_map(|it| it.spreads.get(&Metric::CompilersPercent));
+        let percent = numbers::spread(Some(Spread::of(shares.map(|it| it.median))?));
+        let seconds = self.warm_up_s?;
+        Some(format!(
+            ". After a warm-up of {seconds} s, JIT compilers took {percent} % of its CPU"
+        ))
     }
 
     /// The run that renewed the figures of this workload, in words.

@@ -36,7 +36,7 @@ pub(super) struct Cost {
 impl Meter {
     /// Begins when the servers have finished with what came before.
     pub(super) fn at_rest(pids: Vec<u32>) -> Result<Self, String> {
-        wait_for_rest(&pids)?;
+        wait_for_rest(&pids, || ())?;
         Ok(Self::now(pids))
     }
 
@@ -56,11 +56,7 @@ impl Meter {
 
     /// Waits for the servers' last writes. The idle time that shows them to be the last costs no CPU here.
     pub(super) fn read_at_rest(&self) -> Result<Cost, String> {
-        let cpu_s = wait_for_rest(&self.pids)? - self.cpu_s;
-        Ok(Cost {
-            cpu_s,
-            ..self.read()
-        })
+        wait_for_rest(&self.pids, || self.read())
     }
 
     /// For a part of a load that goes on.
@@ -90,17 +86,17 @@ impl Cost {
     }
 }
 
-/// Returns the CPU seconds of the servers one look after their last write.
-fn wait_for_rest(pids: &[u32]) -> Result<f64, String> {
+/// Returns what was read one look after the servers' last write.
+fn wait_for_rest<T>(pids: &[u32], read: impl Fn() -> T) -> Result<T, String> {
     let (began, mut known_bytes) = (Instant::now(), process::written_bytes(pids));
-    let (mut quiet_looks, mut cpu_s) = (0, f64::NAN);
+    let (mut quiet_looks, mut found) = (0, None);
     while quiet_looks < RESTING_LOOKS {
         if began.elapsed() > RUN_DEADLINE {
             return Err("the servers do not come to rest".to_owned());
         }
         thread::sleep(LOOK_AGAIN);
         if quiet_looks == 0 {
-            cpu_s = process::cpu_s(pids);
+            found = Some(read());
         }
         quiet_looks += 1;
         let bytes = process::written_bytes(pids);
@@ -108,5 +104,5 @@ fn wait_for_rest(pids: &[u32]) -> Result<f64, String> {
             (quiet_looks, known_bytes) = (0, bytes);
         }
     }
-    Ok(cpu_s)
+    Ok(found.expect("the first look reads"))
 }
