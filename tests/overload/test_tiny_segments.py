@@ -6,6 +6,8 @@ import pytest
 
 from overload.loads import Load, offering
 from support.clusters import Cluster
+from support.deadline import PATIENCE_S, wait_until
+from support.producing import deliver, new_producer
 from support.volumes import on_volumes
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.alone, pytest.mark.root]
@@ -53,3 +55,29 @@ def test_the_controller_stays_and_other_topics_go_on(cluster: Cluster, cause: st
         other.assert_stored_once(cluster.bootstrap)
         # A stop has to make all segments that are still to be made.
         cluster.stop()
+
+
+def test_many_such_partitions_delay_no_topic_that_waits_for_its_segments(cluster: Cluster):
+    """Records of `other` go past the journal, so they wait for disk threads, like those of `tiny`."""
+    with on_volumes(cluster.nodes, 125, 512):
+        cluster.start()
+        cluster.create_topic("tiny", 500, CAUSES["bytes"])
+        cluster.create_topic("other", 3, {"flush.messages": "100000"})
+        term, producer, waits = cluster.term(), new_producer(cluster.bootstrap, {"linger.ms": 0}), []
+        deep = [*UNBATCHED, "queue.buffering.max.messages=3000"]
+        with offering(cluster.bootstrap, Load("tiny", 600, 4_000, 2, config=deep)) as running:
+            wait_until("the first segments", PATIENCE_S, lambda: count_files(cluster) > 100)
+            while running.processes[0].poll() is None:
+                began = time.monotonic()
+                assert deliver(producer, "other", [b"record"]) == [0]
+                waits.append(time.monotonic() - began)
+            tiny, files = running.outcome(), count_files(cluster)
+        # A producer that waits sends nothing, so each wait counts by its length.
+        mean_s = sum(it * it for it in waits) / sum(waits)
+        print(f"{tiny.sent} batches, {files} files in {sum(waits):.0f} s, others wait {mean_s * 1e3:.0f} ms")
+        assert mean_s < 0.1
+        # The journal may have the first segment of each partition, and a few more.
+        assert files >= tiny.sent - 500 - 100, "segments are still to be made when their records are acknowledged"
+        assert cluster.term() == term
+        assert tiny.counts.total() == tiny.sent
+        assert all(tiny.offsets[index] == count * (count - 1) // 2 for index, count in tiny.counts.items())

@@ -36,6 +36,8 @@ pub enum Priority {
     Reader,
     /// Nobody in particular: write-back, trims, compaction and removals.
     Background,
+    /// Only the producers of a log that closes small segments.
+    SmallSegments,
 }
 
 /// What an operation waits for among those of its log that were given before it.

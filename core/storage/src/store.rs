@@ -38,6 +38,7 @@ mod resident;
 mod returns;
 mod side_files;
 mod slots;
+mod small_segments;
 mod space;
 mod transactions;
 mod transfers;
@@ -147,6 +148,8 @@ pub struct LogStore {
     done: SegmentWork,
     /// See [`JournalLoad::is_trim_behind`](crate::journal::JournalLoad::is_trim_behind).
     is_trim_behind: bool,
+    /// Small segments that batches in the journal have closed since the last trim began.
+    journaled_rolls: usize,
     /// See [`LogStore::set_time`].
     now: Now,
     /// See [`LogStore::store_arrivals`].
@@ -179,6 +182,7 @@ impl LogStore {
             is_hanging: false,
             done: SegmentWork::default(),
             is_trim_behind: false,
+            journaled_rolls: 0,
             now: Now::default(),
             stores_arrivals: false,
         }
@@ -312,6 +316,7 @@ impl LogStore {
         log.invariants();
         let log_id = log.log_id;
         self.note_arrival(slot, (base_offset, max_timestamp_ms), false);
+        let past_journal = past_journal || self.rolls_past_journal(slot, placement);
         let copy = self.copy_in(slot, log_id, placement, append.batch, past_journal);
         let mut batch = BatchMut::new(copy).expect("the caller has checked the batch");
         batch.assign(base_offset, append.leader_epoch);
@@ -434,7 +439,9 @@ impl LogStore {
             return;
         }
         let priority = self.priority(&pending);
-        self.outbox.request(op, pending, priority);
+        let is_awaited = priority == Priority::Urgent;
+        let own = self.small_segment_priority(&op, &pending);
+        (self.outbox).request(op, pending, own.unwrap_or(priority), is_awaited);
     }
 
     fn priority(&self, pending: &Pending) -> Priority {

@@ -57,7 +57,7 @@ impl PoolSize {
             // They copy into the page cache, which takes a core each.
             Work::Writes => (self.cores / 4).max(2).min(self.threads),
             // A commit waits at the disk behind all of these.
-            Work::Syncs => self.threads / 4,
+            Work::Syncs | Work::SmallSegments => self.threads / 4,
             Work::Compaction => 1,
         };
         threads.max(1)
@@ -277,6 +277,7 @@ impl Shared {
             Work::Writes => ("disk-writes", Role::Vital),
             Work::Syncs => ("disk-syncs", Role::Background),
             Work::Compaction => ("disk-compaction", Role::Background),
+            Work::SmallSegments => ("disk-segments", Role::Background),
         };
         let shared = Arc::clone(self);
         let thread = thread::Builder::new().name(name.to_owned());

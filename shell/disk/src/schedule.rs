@@ -23,16 +23,19 @@ pub(crate) enum Work {
     Syncs,
     /// Steps of a compaction.
     Compaction,
+    /// Syncs and indexes of small segments, of which a producer can ask for any number.
+    SmallSegments,
 }
 
 impl Work {
-    pub(crate) const ALL: [Self; 6] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::Acks,
         Self::Replicas,
         Self::Readers,
         Self::Writes,
         Self::Syncs,
         Self::Compaction,
+        Self::SmallSegments,
     ];
 
     const fn of(priority: Priority, class: OpClass) -> Self {
@@ -45,6 +48,7 @@ impl Work {
             (Priority::Background, OpClass::Reading) => Self::Compaction,
             (Priority::Background, OpClass::Writing) => Self::Writes,
             (Priority::Background, OpClass::Settling | OpClass::Exclusive) => Self::Syncs,
+            (Priority::SmallSegments, _) => Self::SmallSegments,
         }
     }
 }

@@ -138,7 +138,8 @@ impl LogStore {
         if log.committed_end() < log.log_end {
             let most = much.min(limits.journaled_batch_bytes as u64);
             let is_at_rest = log.is_steady() && !self.outbox.is_writing(log.log_id);
-            if !is_at_rest || !log.has_small_rest(most) || mutant!(BulkNeverEnds) {
+            let is_little = log.has_small_rest(most) && !self.begins_after_small(log);
+            if !is_at_rest || !is_little || mutant!(BulkNeverEnds) {
                 return;
             }
             self.journal_unwritten(slot);

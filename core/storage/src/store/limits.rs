@@ -23,6 +23,8 @@ pub struct StoreLimits {
     pub small_bulk_bytes: u64,
     /// A log with so many closed segments that are not synced goes past it too, so that its producers wait for them.
     pub unsynced_segments: usize,
+    /// A closed segment with fewer bytes costs the disk more for its files than for its bytes.
+    pub small_segment_bytes: u64,
     /// Batches that are larger leave as they lie in their file, where that can be: in memory they would be held until the
     /// slowest reader has them.
     pub lent_batch_bytes: usize,
@@ -40,6 +42,7 @@ impl Default for StoreLimits {
             bulk_bytes: MAX_BULK_BYTES,
             small_bulk_bytes: 64 << 10,
             unsynced_segments: 4,
+            small_segment_bytes: 256 << 10,
             lent_batch_bytes: 4 << 20,
             index_bytes: usize::MAX,
         }

@@ -28,6 +28,7 @@ impl LogStore {
     /// below it must have been passed to [`LogStore::committed`].
     pub fn start_trim(&mut self, sequence: u64) {
         self.trim = Some(sequence);
+        self.journaled_rolls = 0;
         self.write_what_is_behind();
     }
 

@@ -32,7 +32,13 @@ pub(super) struct Outbox {
 }
 
 impl Outbox {
-    pub(super) fn request(&mut self, op: DiskOp, pending: Pending, priority: Priority) {
+    pub(super) fn request(
+        &mut self,
+        op: DiskOp,
+        pending: Pending,
+        priority: Priority,
+        is_awaited: bool,
+    ) {
         if let Pending::Write { log_id, .. } = pending {
             let is_only = self.writing.insert(log_id);
             assert!(is_only, "a log has one write-back at a time");
@@ -43,7 +49,7 @@ impl Outbox {
         let token = DiskToken(self.next_token);
         self.next_token += 1;
         if let Pending::Write { log_id, .. } | Pending::Sync { log_id, .. } = pending {
-            if priority == Priority::Urgent {
+            if is_awaited {
                 self.awaited.insert(token);
             } else {
                 self.unhurried.insert(log_id, token);

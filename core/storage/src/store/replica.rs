@@ -89,6 +89,7 @@ impl LogStore {
         log.invariants();
         let log_id = log.log_id;
         self.note_arrival(slot, (new.base_offset, new.max_timestamp_ms), is_of_past);
+        let past_journal = past_journal || self.rolls_past_journal(slot, placement);
         (log_id, placement, past_journal)
     }
 

@@ -20,6 +20,7 @@ pub(crate) const LIMITS: StoreLimits = StoreLimits {
     bulk_bytes: 1 << 10,
     small_bulk_bytes: 0,
     unsynced_segments: usize::MAX,
+    small_segment_bytes: 0,
     lent_batch_bytes: 1 << 20,
     index_bytes: 200,
 };

@@ -24,6 +24,7 @@ const LIMITS: StoreLimits = StoreLimits {
     bulk_bytes: 1 << 10,
     small_bulk_bytes: 0,
     unsynced_segments: usize::MAX,
+    small_segment_bytes: 0,
     lent_batch_bytes: 1 << 20,
     index_bytes: 200,
 };

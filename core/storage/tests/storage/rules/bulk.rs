@@ -5,7 +5,7 @@ use chronik_sim_disk::Crash;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::journal::JournalLoad;
 use chronik_storage::log::LogConfig;
-use chronik_storage::request::{DiskDone, DiskOp};
+use chronik_storage::request::{DiskDone, DiskOp, Priority};
 use chronik_storage::store::StoreLimits;
 
 use super::{BULK_BYTES, DURABLE, JOURNALED_BATCH_BYTES, LAZY, Shell, Story, new_directory, start};
@@ -293,4 +293,62 @@ fn j29_a_log_whose_segments_pile_up_waits_for_them() {
         story.of(id).stable_end() == story.of(id).log_end
     });
     assert_eq!(is_committed, [true, true, true, true, true, false, false]);
+}
+
+/// Logs of which each has closed a small segment with its second batch. The disk has done nothing yet.
+fn with_rolls(count: usize) -> (Story, Vec<u64>) {
+    let mut story = with_limits_of_a_server();
+    let ids = Vec::from_iter((0..count).map(|_| story.log(DURABLE)));
+    for id in &ids {
+        let slot = story.shell.slot_of(*id).unwrap();
+        let config = LogConfig {
+            segment_bytes: 300,
+            ..story.of(*id).config.clone()
+        };
+        story.shell.store.configure(slot, config);
+        story.append(*id, 200);
+        story.append(*id, 200);
+    }
+    story.commit();
+    (story, ids)
+}
+
+#[test]
+fn j29_the_journal_takes_few_small_segments_of_all_logs_together() {
+    let (mut story, ids) = with_rolls(40);
+    let acknowledged = |story: &Story| {
+        let all = ids.iter().map(|id| story.of(*id).stable_end());
+        all.filter(|end| *end == Offset(2)).count()
+    };
+    assert_eq!(acknowledged(&story), 32);
+    story.drain();
+    assert_eq!(acknowledged(&story), 40);
+    story.crash(Crash::Power);
+}
+
+#[test]
+fn j29_small_segments_are_synced_beside_the_queues_of_other_logs() {
+    let (mut story, ids) = with_rolls(33);
+    let id = *ids.last().unwrap();
+    story.drain();
+    story
+        .shell
+        .store
+        .set_journal_load(JournalLoad::with_threshold(100));
+    for _ in 0..3 {
+        story.append(id, 200);
+    }
+    story.shell.store.end_turn();
+    let mut settled = Vec::new();
+    while story.of(id).stable_end() < story.of(id).log_end {
+        for request in story.shell.store.take_requests() {
+            if request.op.log_id() == LogId(id) && !matches!(request.op, DiskOp::Write { .. }) {
+                settled.push(request.priority);
+            }
+            let (token, result) = (request.token, story.shell.disk.carry_out(&request.op));
+            story.shell.store.disk_done(DiskDone { token, result });
+        }
+        story.commit();
+    }
+    assert_eq!(settled, [Priority::SmallSegments; 6]);
 }

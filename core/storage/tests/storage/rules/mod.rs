@@ -113,6 +113,7 @@ fn start(disk: SimDisk) -> Result<Shell, ReplayError> {
         small_bulk_bytes: 0,
         // Stories fill the journal with batches before they let the disk work.
         unsynced_segments: usize::MAX,
+        small_segment_bytes: 0,
         journaled_batch_bytes: JOURNALED_BATCH_BYTES,
         lent_batch_bytes: LENT_BATCH_BYTES,
         index_bytes: INDEX_BYTES,
