@@ -8,6 +8,7 @@ use chronik_model::{Mono, NodeId};
 use chronik_storage::journal::JournalLoad;
 use chronik_storage::journal::frame::{CommittedFrame, WritingFrame};
 use chronik_storage::request::DiskDone;
+use chronik_storage::store::FreeSpace;
 
 use crate::{
     ClusterView, FetchKind, MetadataTrim, MetadataWrite, ShardCall, ShardRequest, SnapshotId,
@@ -65,8 +66,8 @@ pub enum ShardInput {
     HandOver,
     /// Everything is to be made durable in the segments, for a clean stop.
     Flush,
-    /// Free space fell below the reserve, or is back.
-    DiskFull(bool),
+    /// Free space is below the reserve, or is back. The former is repeated with each look at the disk.
+    FreeSpace(FreeSpace),
     /// What the journal asks for has changed.
     JournalLoad(JournalLoad),
     /// What a segment had no space for is to be tried again.

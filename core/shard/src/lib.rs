@@ -298,7 +298,7 @@ impl Shard {
             }
             ShardInput::HandOver => self.depart(now.mono, out),
             ShardInput::Flush => self.flush(out),
-            ShardInput::DiskFull(full) => self.replicas.store.set_disk_full(full),
+            ShardInput::FreeSpace(free) => self.replicas.store.set_free_space(free),
             ShardInput::JournalLoad(load) => self.set_journal_load(load),
             ShardInput::RetryWrites => self.replicas.store.retry_writes(),
             ShardInput::ProducerIds(ids) => self.coordinators.take_producer_ids(now, ids),

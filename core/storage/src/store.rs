@@ -62,6 +62,7 @@ pub use read::{ReadOutcome, ReadRequest};
 use removals::Removals;
 use resident::Resident;
 use slots::Slots;
+pub use space::FreeSpace;
 use space::Space;
 use transactions::Transactional;
 use transfers::Transfers;
@@ -260,18 +261,32 @@ impl LogStore {
         self.logs.slots()
     }
 
-    /// Whether appends would be taken now.
+    /// Whether the batches of producers would be taken now.
     ///
     /// # Errors
     /// The directory is offline, full or hanging, or the log is damaged.
     pub fn check_writable(&self, slot: LogSlot) -> Result<(), StoreError> {
+        self.check_append(slot, self.space.is_short())
+    }
+
+    /// The same for what coordinators write: the records of internal topics, and markers. Consumers need those, so they may
+    /// take a part of the reserve (rule J9).
+    ///
+    /// # Errors
+    /// As for [`LogStore::check_writable`].
+    pub fn check_writable_by_coordinator(&self, slot: LogSlot) -> Result<(), StoreError> {
+        self.check_append(slot, self.space.is_used_up())
+    }
+
+    #[inline]
+    fn check_append(&self, slot: LogSlot, is_full: bool) -> Result<(), StoreError> {
         if let Some(reason) = &self.offline {
             return Err(StoreError::Offline(reason.clone()));
         }
         if let Some(reason) = self.log(slot).and_then(|log| log.failed.as_ref()) {
             return Err(StoreError::LogFailed(reason.clone()));
         }
-        if self.space.is_short() {
+        if is_full {
             Err(StoreError::Full)
         } else if self.is_hanging {
             Err(StoreError::Hanging)
@@ -532,8 +547,8 @@ impl LogStore {
     }
 
     /// Refuses or takes appends, as free space on the device allows (rule J9).
-    pub const fn set_disk_full(&mut self, full: bool) {
-        self.space.set_low(full);
+    pub const fn set_free_space(&mut self, free: FreeSpace) {
+        self.space.set_free(free);
     }
 
     /// Refuses appends while the disk does not answer. They would fill the memory, and then no request would be read.
@@ -547,7 +562,7 @@ impl LogStore {
         self.is_hanging
     }
 
-    /// Whether appends are refused for lack of space.
+    /// Whether producers are refused for lack of space.
     #[must_use]
     pub const fn is_short_of_space(&self) -> bool {
         self.space.is_short()

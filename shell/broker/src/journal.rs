@@ -33,6 +33,7 @@ use chronik_runtime::sync::lock;
 use chronik_storage::disk::DiskError;
 use chronik_storage::journal::scheduler::{End, Input, News, Outlook};
 use chronik_storage::journal::{Commit, Commits, JournalStart, Ring};
+use chronik_storage::store::FreeSpace;
 
 use crate::allocator::Turnover;
 use crate::hub::Hub;
@@ -64,6 +65,8 @@ pub(crate) struct Journal {
     replies: Vec<ShardReply>,
     /// Free space is below the reserve, so the shards refuse produce requests.
     disk_full: bool,
+    /// They refuse coordinators too.
+    is_used_up: bool,
     turnover: Turnover,
 }
 
@@ -89,6 +92,7 @@ impl Journal {
             next_name_check: Mono(0),
             replies: Vec::new(),
             disk_full: false,
+            is_used_up: false,
             turnover: Turnover::default(),
         }
     }
@@ -271,30 +275,29 @@ impl Journal {
         let lacks_bytes = unpromised < self.spare.reserve_bytes();
         let short = Inodes::of(&self.data_dir).filter(|it| it.are_short(replicas));
         let full = lacks_bytes || short.is_some();
-        if full == self.disk_full {
-            return;
+        let was_full = std::mem::replace(&mut self.disk_full, full);
+        if full != was_full {
+            log_change(full, free, short.filter(|_| !lacks_bytes));
         }
-        self.disk_full = full;
-        if let Some(inodes) = short.filter(|_| !lacks_bytes) {
-            log!(
-                ERROR,
-                free_inodes = inodes.free(),
-                "disk almost out of inodes: produce is refused, reads and deletes go on"
-            );
-        } else if full {
+        let left_bytes = match short.is_some_and(|it| it.are_used_up(replicas)) {
+            true => 0,
+            false => unpromised.saturating_sub(self.spare.last_reserve_bytes()),
+        };
+        // Each shard keeps to its part, so that no burst between two looks takes more.
+        let allowed_bytes = left_bytes / self.hub.shard_count() as u64;
+        let is_used_up = full && allowed_bytes == 0;
+        if !std::mem::replace(&mut self.is_used_up, is_used_up) && is_used_up {
             log!(
                 ERROR,
                 free_bytes = free,
-                "disk almost full: produce is refused, reads and deletes go on"
-            );
-        } else {
-            log!(
-                INFO,
-                free_bytes = free,
-                "space is back: produce is accepted"
+                "disk full: commits, joins and transactions are refused too, reads and deletes go on"
             );
         }
-        self.tell_all(|| ShardInput::DiskFull(full));
+        if full {
+            self.tell_all(|| ShardInput::FreeSpace(FreeSpace::Low { allowed_bytes }));
+        } else if was_full {
+            self.tell_all(|| ShardInput::FreeSpace(FreeSpace::Enough));
+        }
     }
 
     /// Free bytes of the disk, and those of them that the segments are not going to take.
@@ -308,5 +311,28 @@ impl Journal {
         self.counters.failed();
         let failed = DirectoryInput::Failed(error.to_string());
         self.hub.tell_directory(failed);
+    }
+}
+
+/// Tells that producers are refused, or no longer. There are `inodes` if only those are short.
+fn log_change(is_full: bool, free_bytes: u64, inodes: Option<Inodes>) {
+    if let Some(inodes) = inodes {
+        log!(
+            ERROR,
+            free_inodes = inodes.free(),
+            "disk almost out of inodes: produce is refused, reads and deletes go on"
+        );
+    } else if is_full {
+        log!(
+            ERROR,
+            free_bytes = free_bytes,
+            "disk almost full: produce is refused, reads and deletes go on"
+        );
+    } else {
+        log!(
+            INFO,
+            free_bytes = free_bytes,
+            "space is back: produce is accepted"
+        );
     }
 }

@@ -56,8 +56,13 @@ impl Inodes {
     /// Whether a node with so many replicas has to refuse records.
     #[must_use]
     pub fn are_short(self, replicas: u64) -> bool {
-        let promised = replicas.saturating_sub(self.directories) * FIRST_INODES;
-        self.free < self.reserve() + promised + replicas * ROLL_INODES
+        self.free < self.reserve() + self.promised(replicas) + replicas * ROLL_INODES
+    }
+
+    /// Whether it has to refuse coordinators too. They leave half of the reserve.
+    #[must_use]
+    pub fn are_used_up(self, replicas: u64) -> bool {
+        self.free < self.reserve() / 2 + self.promised(replicas)
     }
 
     /// The most replicas that the node may be given, with those that it has.
@@ -65,6 +70,10 @@ impl Inodes {
     pub fn replica_limit(self) -> u64 {
         let usable = self.free.saturating_add(self.directories * FIRST_INODES);
         usable.saturating_sub(self.reserve()) / (FIRST_INODES + ROLL_INODES + GROWTH_INODES)
+    }
+
+    const fn promised(self, replicas: u64) -> u64 {
+        replicas.saturating_sub(self.directories) * FIRST_INODES
     }
 
     fn reserve(self) -> u64 {
@@ -95,5 +104,6 @@ mod tests {
     fn records_are_refused_while_a_start_still_has_its_inodes() {
         assert!(!inodes(182, 0).are_short(50) && inodes(181, 0).are_short(50));
         assert!(!inodes(82, 50).are_short(50) && inodes(81, 50).are_short(50));
+        assert!(!inodes(116, 0).are_used_up(50) && inodes(115, 0).are_used_up(50));
     }
 }

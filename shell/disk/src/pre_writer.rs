@@ -34,7 +34,7 @@ const PIECE_BYTES: usize = 1 << 20;
 const PIECES_PER_TURN: usize = 8;
 /// How long the disk is left to others.
 const PAUSE: Duration = Duration::from_millis(5);
-/// While the disk is nearly full, free space is looked at this often. What is left is for deleting.
+/// While the disk is nearly full, free space is looked at this often. What is left is for groups, and for deleting.
 const FULL_PAUSE: Duration = Duration::from_millis(500);
 /// How far ahead of the ring files are prepared while it is in use, and at any time those that only a burst needs.
 const AHEAD_BYTES: u64 = 32 << 20;
@@ -212,7 +212,7 @@ impl Shared {
         let zeros = Staging::new()?;
         while let Some(file) = self.next_short() {
             let is_stopped = match self.wanted(file) {
-                Wanted::Now if free_bytes(&self.ring.data_dir)? < FREE_SPACE_RESERVE_BYTES / 2 => {
+                Wanted::Now if free_bytes(&self.ring.data_dir)? < FREE_SPACE_RESERVE_BYTES => {
                     self.pause(FULL_PAUSE)
                 }
                 Wanted::Now => {

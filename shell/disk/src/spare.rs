@@ -23,6 +23,8 @@ use super::inodes::Inodes;
 /// The least of [`Spare::reserve_bytes`].
 pub const FREE_SPACE_RESERVE_BYTES: u64 = 64 * MIB;
 
+/// Coordinators may take so much of it. The rest is for the metadata log and for deletions.
+const FOR_COORDINATORS_BYTES: u64 = FREE_SPACE_RESERVE_BYTES / 2;
 const SPARE_FILE: &str = ".spare";
 const MIB: u64 = 1 << 20;
 /// What a small journal may hold that the segments lack, and the first blocks of the next journal file.
@@ -84,6 +86,11 @@ impl Spare {
     /// Produce is refused when free space falls below what is promised to the segments plus this.
     pub const fn reserve_bytes(&self) -> u64 {
         FREE_SPACE_RESERVE_BYTES + self.state_bytes
+    }
+
+    /// Coordinators are refused in the same way below this.
+    pub const fn last_reserve_bytes(&self) -> u64 {
+        self.reserve_bytes() - FOR_COORDINATORS_BYTES
     }
 
     /// Gives the space up if a start may need it. No start writes much more than the journal holds, and a checkpoint.

@@ -297,7 +297,7 @@ impl<C: Kind> Host<C> {
 
 /// Whether a partition would take what a coordinator appends.
 fn takes(replicas: &Replicas, slot: LogSlot, appends: Appends) -> bool {
-    match replicas.store.check_writable(slot) {
+    match replicas.store.check_writable_by_coordinator(slot) {
         // Heartbeats go on below min ISR. Otherwise every session would have expired when the followers are back.
         Ok(()) => appends != Appends::Records || replicas.led(slot).replica.has_min_isr(),
         Err(StoreError::Full | StoreError::Hanging) => appends != Appends::Records,

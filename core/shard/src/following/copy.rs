@@ -7,6 +7,7 @@ use chronik_model::batch::batches;
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, mutant};
 use chronik_protocol::fetch::replica::ReplicaRecords;
 use chronik_storage::LogSlot;
+use chronik_storage::store::StoreError;
 
 use super::epoch_end;
 use super::fetcher::Followed;
@@ -66,7 +67,8 @@ impl Shard {
         // Deleting comes first: it may be what a full disk needs.
         self.take_log_start(followed, found);
         if !found.records.is_empty() {
-            self.replicas.store.check_writable(slot).or(Err(None))?;
+            let checked = self.replicas.check_copy(slot, &found.records);
+            checked.or(Err(None))?;
             self.replicas
                 .store
                 .expect_appends(slot, found.records.len());
@@ -125,6 +127,20 @@ impl Replicas {
                 part.records = Bytes::copy_from_slice(&part.records);
             }
         }
+    }
+
+    /// A follower takes from the reserve of its disk what its leader would: what coordinators have written (rule J9).
+    fn check_copy(&self, slot: LogSlot, records: &[u8]) -> Result<(), StoreError> {
+        self.store.check_writable(slot).or_else(|error| {
+            let topic_id = self.held_log(slot).partition.topic_id;
+            let topic = self.view().image.topic(topic_id);
+            let is_of_coordinator = topic.is_some_and(|it| it.name.is_internal())
+                || batches(records).all(|it| it.is_ok_and(|it| it.header().is_control()));
+            match is_of_coordinator {
+                true => self.store.check_writable_by_coordinator(slot),
+                false => Err(error),
+            }
+        })
     }
 
     /// Appends batches with the leader's offsets, epochs and times. It has committed what lies below `committed`.

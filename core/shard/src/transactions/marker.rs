@@ -142,7 +142,7 @@ impl Replicas {
             return Err(ErrorCode::NotEnoughReplicas);
         }
         self.store
-            .check_writable(slot)
+            .check_writable_by_coordinator(slot)
             .map_err(|error| error_code::of_store(&error))?;
         self.store.end_run();
         let offset = self

@@ -7,13 +7,26 @@ use std::collections::BTreeSet;
 
 use chronik_model::LogId;
 
+/// What the owner of a store has found on the disk.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum FreeSpace {
+    /// Any log may grow.
+    #[default]
+    Enough,
+    /// Free space is below the reserve, so producers are refused.
+    Low {
+        /// What the store may still append for coordinators, until it is told anew.
+        allowed_bytes: u64,
+    },
+}
+
 /// What one store knows of the room on its disk.
 #[derive(Debug, Default)]
 pub(super) struct Space {
     /// Bytes that are appended, but not in the segment files.
     promised_bytes: u64,
-    /// The owner says that free space is below the reserve.
-    is_low: bool,
+    /// What the owner has said last, less what was appended since.
+    free: FreeSpace,
     /// A write found no space, and none has succeeded since.
     is_exhausted: bool,
     /// The owner has not heard of the last such write.
@@ -25,17 +38,22 @@ pub(super) struct Space {
 }
 
 impl Space {
-    /// Whether appends and compactions are refused.
+    /// Whether producers and compactions are refused.
     pub(super) const fn is_short(&self) -> bool {
-        self.is_low || self.is_exhausted
+        matches!(self.free, FreeSpace::Low { .. }) || self.is_exhausted
+    }
+
+    /// Whether coordinators are refused too.
+    pub(super) const fn is_used_up(&self) -> bool {
+        matches!(self.free, FreeSpace::Low { allowed_bytes: 0 }) || self.is_exhausted
     }
 
     pub(super) const fn is_exhausted(&self) -> bool {
         self.is_exhausted
     }
 
-    pub(super) const fn set_low(&mut self, is_low: bool) {
-        self.is_low = is_low;
+    pub(super) const fn set_free(&mut self, free: FreeSpace) {
+        self.free = free;
     }
 
     /// A segment write found no space.
@@ -72,6 +90,9 @@ impl Space {
 
     pub(super) const fn promise(&mut self, bytes: u64) {
         self.promised_bytes += bytes;
+        if let FreeSpace::Low { allowed_bytes } = &mut self.free {
+            *allowed_bytes = allowed_bytes.saturating_sub(bytes);
+        }
     }
 
     /// Promised bytes were written, truncated or deleted.

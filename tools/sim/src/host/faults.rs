@@ -6,6 +6,7 @@ use chronik_node::ShardInput;
 use chronik_sim_disk::{Action, Crash, Failure, Fault as DiskFault, Faults, SimDisk};
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
 use chronik_storage::disk::DiskErrorKind;
+use chronik_storage::store::FreeSpace;
 use chronik_tier::replica::Space;
 
 use super::node::From;
@@ -330,7 +331,13 @@ impl Host {
     pub(super) fn tell_of_space(&mut self, stage: &mut Stage, full: bool) {
         let moment = self.moment(stage);
         if let State::Up(node) = &mut self.state {
-            let input = || ShardInput::DiskFull(full);
+            // So little that coordinators use it up in some runs.
+            let allowed_bytes = 4 << 10;
+            let free = match full {
+                true => FreeSpace::Low { allowed_bytes },
+                false => FreeSpace::Enough,
+            };
+            let input = || ShardInput::FreeSpace(free);
             node.tell_shards(stage, &moment, From::Journal, input);
         }
         self.tell_remote_of_space(stage, if full { Space::Full } else { Space::Enough });

@@ -263,7 +263,10 @@ fn a_replica_that_is_passed_or_can_not_take_a_batch_goes_back_to_fetch() {
     assert_eq!(passed.push(1, 0, 5), [Unsubscribe(1)]);
     assert_eq!(passed.commit(), [Fetch(FetchKind::CatchUp)]);
     let mut full = Follower::new();
-    full.step(ShardInput::DiskFull(true));
+    let low = chronik_storage::store::FreeSpace::Low {
+        allowed_bytes: 1 << 20,
+    };
+    full.step(ShardInput::FreeSpace(low));
     assert_eq!(
         full.push(1, 0, 0),
         [Unsubscribe(1), Fetch(FetchKind::Compare)]

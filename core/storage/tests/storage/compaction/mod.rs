@@ -11,7 +11,7 @@ use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::log::CompactionConfig;
 use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::SequenceCheck;
-use chronik_storage::store::Completion;
+use chronik_storage::store::{Completion, FreeSpace};
 
 use super::model::COMPACTION;
 use story::{Reader, Story, table};
@@ -316,9 +316,12 @@ fn a_compaction_that_fills_the_disk_is_tried_less_and_less_often() {
         {
             attempts.push(seconds);
             // What it writes takes the last of the space, until it is given up.
-            story.shell.store.set_disk_full(true);
+            story
+                .shell
+                .store
+                .set_free_space(FreeSpace::Low { allowed_bytes: 0 });
             story.shell.store.compact(now, &settings, &visible);
-            story.shell.store.set_disk_full(false);
+            story.shell.store.set_free_space(FreeSpace::Enough);
         }
     }
     assert_eq!(attempts, [0, 15, 45, 105, 225, 465, 945]);
