@@ -20,9 +20,9 @@ from support import flink_ids, raw, wire
 from support.admin import admin, create_topic, delete_topic, error_code
 from support.cgroups import confine
 from support.clocks import make_skippable, skip_time
-from support.codes import final_code
+from support.codes import NO_COORDINATOR, final_code
 from support.commands import command, json_of, output_of
-from support.deadline import PATIENCE_S, wait_until, watch
+from support.deadline import PATIENCE_S, Deadline, wait_until, watch
 from support.harness import SMALL_JOURNAL, ChronikBroker
 from support.metrics import scrape, state_of, true_account
 from support.proc import memory_mib
@@ -72,14 +72,14 @@ def produce(number: int, partitions: int) -> bytes:
     return raw.produce_requests("orders", dict.fromkeys(range(partitions), raw.record_batch(b"", (number, 0, 0))))
 
 
-def commit(group: str, partitions: int = 1) -> bytes:
-    offsets = wire.array(struct.pack(">iqh", one, 1, 0) for one in range(partitions))
+def commit(group: str, partitions: int = 1, metadata: str = "") -> bytes:
+    offsets = wire.array(struct.pack(">iq", one, 1) + wire.string(metadata) for one in range(partitions))
     body = wire.string(group) + struct.pack(">ihq", -1, 0, -1) + wire.array([wire.string("orders") + offsets])
     return wire.request(wire.OFFSET_COMMIT, 2, 1, body)
 
 
-def join(group: str, member: str = "") -> bytes:
-    protocols = wire.array([wire.string("range") + wire.nullable_bytes(bytes(200))])
+def join(group: str, member: str = "", metadata_bytes: int = 200) -> bytes:
+    protocols = wire.array([wire.string("range") + wire.nullable_bytes(bytes(metadata_bytes))])
     body = wire.string(group) + struct.pack(">i", 1_800_000) + wire.string(member) + wire.string("workers") + protocols
     return wire.request(wire.JOIN_GROUP, 0, 1, body)
 
@@ -272,6 +272,40 @@ def test_producers_of_ended_transactions_make_room_for_a_larger_kind(new_broker)
     assert not findings(broker, "problem")
 
 
+def fill_to_limit(broker: ChronikBroker, frame_of: Callable[[int], bytes], code_place: int, at_once: int) -> None:
+    """Sends numbered requests as fast as they are answered, until one is refused for good."""
+    with wire.Connection(broker.port, PATIENCE_S) as connection:
+        for some in in_rounds(sys.maxsize, at_once):
+            left, deadline = list(some), Deadline(PATIENCE_S)
+            while left:
+                deadline.check("a final answer")
+                connection.sock.sendall(b"".join(map(frame_of, left)))
+                codes = {number: code_at(code_place)(connection.receive()[1]) for number in left}
+                if POLICY_VIOLATION in codes.values():
+                    return
+                assert set(codes.values()) <= NO_COORDINATOR | {0}
+                left = [number for number in left if codes[number]]
+
+
+# The request for a new name, and the place of the code in its answer.
+BURSTS: dict[str, tuple[Callable[[str], bytes], int]] = {
+    "transactional_ids": (lambda name: init(name * 3_000), 4),
+    "offsets": (lambda name: commit(name, PARTITIONS, "m" * 4_000), -2),
+    "members": (lambda name: join(name, metadata_bytes=200_000), 0),
+}
+
+
+@pytest.mark.parametrize("kind", BURSTS)
+def test_a_burst_between_two_counts_stays_within_the_limit(start_broker, clients_of, kind):
+    limit, (frame_of, place) = 8 * MIB, BURSTS[kind]
+    broker = start_broker(SETTINGS | {LIMIT: str(limit)})
+    clients = clients_of(broker)
+    clients.find_coordinators(key_type=0)
+    clients.find_coordinators(key_type=1)
+    fill_to_limit(broker, lambda number: frame_of(f"{number:010}"), place, 4)
+    assert watch("the count", lambda: state_of(broker, kind, "bytes"), lambda it: it > limit / 2) < limit
+
+
 @pytest.mark.slow
 def test_all_kinds_together_fit_a_container_also_at_the_next_start(new_broker, clients_of, record_property):
     limit_mib = 256
@@ -281,15 +315,12 @@ def test_all_kinds_together_fit_a_container_also_at_the_next_start(new_broker, c
     clients = clients_of(broker)
     clients.find_coordinators(key_type=0)
     clients.find_coordinators(key_type=1)
-    kinds = [(init, 4), (join, 0), (lambda name: commit(name, PARTITIONS), -2)]
-    with wire.Connection(broker.port, PATIENCE_S) as connection:
-        for kind, (frame_of, place) in enumerate(kinds):
-            for some in in_rounds(sys.maxsize):
-                connection.sock.sendall(b"".join(frame_of(f"{kind}-{number:0200}") for number in some))
-                codes = {code_at(place)(connection.receive()[1]) for _ in some}
-                assert memory_mib(broker.pid) < limit_mib
-                if POLICY_VIOLATION in codes:
-                    break
+    # Members join the groups that have committed, because no new group is taken by then.
+    kinds = [(init, 4), (lambda name: commit(name, PARTITIONS), -2), (join, 0)]
+    for frame_of, place in kinds:
+        fill_to_limit(broker, lambda number, frame_of=frame_of: frame_of(f"{number:0200}"), place, 100)
+        assert memory_mib(broker.pid) < limit_mib
+    watch("the members", lambda: state_of(broker, "members"), lambda it: it > 100)
     filled = memory_mib(broker.pid)
     broker.kill9()
     broker.start()

@@ -81,6 +81,11 @@ pub trait Coordinator {
         false
     }
 
+    /// About how many bytes a request adds of which [`Coordinator::adds`] holds, rather too many. 0 for any other.
+    fn added_bytes(&self, _request: &Self::Request) -> usize {
+        0
+    }
+
     /// Whom a request is about: its reply tells of the records of that subject, or of all that there
     /// are; see [`Outcome::subjects`].
     fn subject(request: &Self::Request) -> Option<Arc<str>>;

@@ -13,6 +13,7 @@ mod follower_reads;
 mod following;
 mod gap;
 mod gauges;
+mod growth;
 mod handover;
 mod hold;
 mod job_holds;

@@ -24,6 +24,7 @@ use chronik_tier::replica::Space;
 use rustc_hash::FxHashMap;
 
 use super::ShardOutputs;
+use super::growth::Growth;
 use super::partition::Partition;
 use damage::Damage;
 pub use traffic::Traffic;
@@ -51,6 +52,7 @@ pub(crate) struct Replicas {
     setbacks: Setbacks,
     /// The node has no memory for more producers.
     pub(crate) refuses_new_producers: bool,
+    pub(crate) growth: Growth,
     /// How many groups of requests have come. The replies of two groups never leave as one.
     asked: u64,
     /// Traffic of leader epochs that have ended, and of consumers that read from this node as a follower.
@@ -86,6 +88,7 @@ impl Replicas {
             damage: Damage::default(),
             setbacks: Setbacks::default(),
             refuses_new_producers: false,
+            growth: Growth::default(),
             asked: 0,
             unled_traffic: BTreeMap::new(),
             read_tickets: 0,

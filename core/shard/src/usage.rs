@@ -1,6 +1,6 @@
 //! What clients keep in a shard's memory, and what the shard does at the limits.
 //!
-//! Requests pay nothing for this. The host counts now and then, in short steps, so a kind can exceed its limit in between.
+//! The host counts now and then, in short steps. `growth.rs` bounds what comes in between.
 
 use std::time::Duration;
 

@@ -225,6 +225,10 @@ impl Coordinator for GroupCoordinator {
         self.groups.adds(request, kind)
     }
 
+    fn added_bytes(&self, request: &GroupRequest) -> usize {
+        self.groups.added_bytes(request)
+    }
+
     fn subject(request: &GroupRequest) -> Option<Arc<str>> {
         request.group_id().map(Arc::from)
     }

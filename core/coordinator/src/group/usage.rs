@@ -8,7 +8,7 @@ use chronik_model::usage::{StateKind, StateUsage, pattern_of, text_bytes, tree_b
 
 use super::Groups;
 use super::offsets::record::OffsetValue;
-use super::request::GroupRequest;
+use super::request::{CommitOffsets, GroupRequest};
 use super::share::api::ShareGroupRequest;
 use super::streams::StreamsRequest;
 
@@ -18,6 +18,10 @@ const MEMBER_BYTES: usize = 500;
 const TOPIC_BYTES: usize = 200;
 /// What a group takes in a map of all groups.
 const ENTRY_BYTES: usize = 64;
+/// What a new group takes at most with its first member or offset, beside the texts of its request.
+const NEW_BYTES: usize = 5_000;
+/// What an offset takes beside its texts.
+const OFFSET_BYTES: usize = 180;
 
 impl Groups {
     /// Looks at each group, member and offset.
@@ -67,6 +71,47 @@ impl Groups {
                 }
             );
         kind == StateKind::Groups && group.is_none() && (commits || joiner.is_some())
+    }
+
+    /// See [`crate::Coordinator::added_bytes`].
+    pub(super) fn added_bytes(&self, request: &GroupRequest) -> usize {
+        if !self.adds(request, StateKind::Groups) && !self.adds(request, StateKind::Members) {
+            return 0;
+        }
+        NEW_BYTES + 2 * request.group_id().map_or(0, str::len) + carried_bytes(request)
+    }
+}
+
+/// About what a group keeps of the lists in a request.
+fn carried_bytes(request: &GroupRequest) -> usize {
+    let of_topics = |names: &Option<Vec<String>>| {
+        let names = names.iter().flatten();
+        names.map(|it| text_bytes(it) + TOPIC_BYTES).sum()
+    };
+    let of_offsets = |commit: &CommitOffsets| {
+        let all = commit.partitions.iter();
+        all.map(|it| OFFSET_BYTES + it.topic.len() + it.metadata.len())
+            .sum()
+    };
+    if let GroupRequest::Join(it) = request {
+        let protocols = it.protocols.iter();
+        protocols
+            .map(|(name, metadata)| text_bytes(name) + metadata.len())
+            .sum()
+    } else if let GroupRequest::ConsumerHeartbeat(it) = request {
+        of_topics(&it.subscribed_topic_names)
+    } else if let GroupRequest::Share {
+        request: ShareGroupRequest::Heartbeat(it),
+        ..
+    } = request
+    {
+        of_topics(&it.subscribed_topic_names)
+    } else if let GroupRequest::CommitOffsets(it) = request {
+        of_offsets(it)
+    } else if let GroupRequest::CommitTransactional(it) = request {
+        of_offsets(&it.offsets)
+    } else {
+        0
     }
 }
 

@@ -531,6 +531,14 @@ impl Coordinator for TransactionCoordinator {
             && matches!(request, TxnRequest::Init(it) if self.stored.get(&it.transactional_id).is_none())
     }
 
+    fn added_bytes(&self, request: &TxnRequest) -> usize {
+        /// What an idle id takes beside its text.
+        const ID_BYTES: usize = 150;
+        let is_new = self.adds(request, StateKind::TransactionalIds);
+        let id = request.transactional_id().filter(|_| is_new);
+        id.map_or(0, |id| ID_BYTES + id.len())
+    }
+
     fn subject(request: &TxnRequest) -> Option<Arc<str>> {
         request.transactional_id().cloned()
     }

@@ -104,6 +104,12 @@ impl<C: Kind> Host<C> {
         };
         match self.coordinator_for(cx.replicas, asked.partition, &request, appends) {
             Ok(slot) => {
+                let added_bytes = self.get_mut(slot).machine.added_bytes(&request);
+                if !cx.replicas.growth.take(added_bytes) {
+                    // Clients repeat the request, and the next count decides it.
+                    let error = ErrorCode::CoordinatorLoadInProgress;
+                    return cx.out.answer(asker, PartitionAnswer::Failed(error));
+                }
                 // A reply without a subject waits for the whole log. The subject's other replies do not wait for a barrier.
                 let subject = C::subject(&request).filter(|_| barrier.is_none());
                 let waiter = self.wait(Asked {

@@ -223,6 +223,7 @@ impl Replicas {
         }
         // The time that is stored is the one that is told, also while the wall clock is adjusted.
         let log = self.held_log(slot);
+        let producers = log.producers.len();
         let append_time_ms = part
             .append_time
             .then(|| log.next_append_time_ms(now.latest_ms()));
@@ -236,6 +237,9 @@ impl Replicas {
             .store
             .append(slot, &append)
             .ok_or(ErrorCode::NotLeaderOrFollower)?;
+        if self.held_log(slot).producers.len() > producers {
+            self.growth.add_producer();
+        }
         if let Some(partition) = self.partition_mut(slot) {
             partition.traffic.appended(&part.header, part.batch.len());
         }

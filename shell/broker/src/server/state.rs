@@ -64,7 +64,10 @@ impl StateCounter {
             }
             let (full, reports) = (usage.full(), StateReport::all_of(&usage));
             let shards = (0..self.hub.shard_count()).filter_map(|it| self.hub.shard(it));
-            shards.for_each(|mut shard| shard.refuse_more_of(&full));
+            for mut shard in shards {
+                shard.refuse_more_of(&full);
+                shard.end_count(&usage, self.limit_bytes);
+            }
             let bytes = usage.total_bytes();
             let growth = bytes.saturating_sub(std::mem::replace(&mut last_bytes, bytes));
             *lock(&self.hub.state) = usage;
@@ -74,7 +77,9 @@ impl StateCounter {
                 thread::sleep(pause / FAST_PAUSE_DIVISOR);
                 continue;
             }
-            thread::sleep(pause);
+            if self.is_wanted_within(pause) {
+                continue;
+            }
             release_free_memory();
             // Scrapes and the other services free memory too, and `activity` does not tell of them.
             while let Err(error) = activity.recv_timeout(MAX_PAUSE) {
@@ -87,9 +92,21 @@ impl StateCounter {
         }
     }
 
+    /// Sleeps until the pause is over, or a shard wants the next count.
+    fn is_wanted_within(&self, pause: Duration) -> bool {
+        (0..pause.as_secs()).any(|_| {
+            thread::sleep(Duration::from_secs(1));
+            let mut shards = (0..self.hub.shard_count()).filter_map(|it| self.hub.shard(it));
+            shards.any(|shard| shard.wants_count())
+        })
+    }
+
     fn count(&self) -> StateUsage {
         let (hub, mut usage) = (&self.hub, StateUsage::default());
         for index in 0..hub.shard_count() {
+            if let Some(mut shard) = hub.shard(index) {
+                shard.begin_count();
+            }
             let (mut cursor, mut since) = (UsageCursor::default(), Instant::now());
             while hub
                 .shard(index)
