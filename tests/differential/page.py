@@ -420,7 +420,7 @@ OTHERS = (
     Row(
         Subject.SECURITY,
         "CreateAcls",
-        "A denial that no request can match is refused, such as one for a host name. Kafka stores it.",
+        "An ACL that no request can match is refused, such as one for a host name. Kafka stores it.",
     ),
     Row(
         Subject.SECURITY,

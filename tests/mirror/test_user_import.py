@@ -62,7 +62,7 @@ def test_users_keep_their_newest_passwords_also_after_a_kill(start: Start) -> No
     assert mechanisms(broker, "ann", "outdated") == []
     assert mechanisms(broker, "bob", "of-bob") == [SHA_256]
     assert mechanisms(broker, ODD, "of-j") == [SHA_512]
-    assert f"set {SHA_512} of User:ann" in broker.stderr()
+    broker.wait_for_line("password set", f"{SHA_512} of User:ann")
     assert not [it for it in SECRETS if it in "".join(said) + broker.stderr()]
 
 

@@ -369,7 +369,7 @@ def test_users_are_created_changed_and_removed(server: Server):
         assert alter(upsertions=[first.upsertion() | change]) == [code], change
     assert (alter(deletions=[removal]), alter(deletions=[removal])) == ([0], [91])
     assert codes() == [FAILED] * 3
-    logged(server, "User:admin", "remove SCRAM-SHA-512 of User:zoe")
+    logged(server, "User:admin", "password deleted", "SCRAM-SHA-512 of User:zoe")
 
 
 def test_no_secret_is_shown(server: Server):

@@ -1,5 +1,6 @@
 """The commands that stand in for Kafka's tools, on one node. `cluster/test_operators_day.py` has the others."""
 
+import itertools
 import json
 import shlex
 import signal
@@ -376,8 +377,8 @@ def test_the_log_names_who_has_changed_a_topic_without_an_authorizer(run: Shell,
     run("group delete $T")
     for line in ["topic alter $T -p 3", "topic delete-records $T:2 --before 0", "topic delete $T", "produce $T x"]:
         run(line)
-    # Kafka Streams deletes records all the time, so that has no line.
-    expected = ["topic created", "DeleteGroups", "partitions added", "topic deleted", "topic created"]
+    expected = ["topic created", "offset set", "group deleted", "partitions added", "records deleted"]
+    expected += ["topic deleted", "topic created"]
     wait_until("the last line", PATIENCE_S, lambda: len(broker.wait_for_line("topic created", topic)) == 2)
     events = [json.loads(it) for it in broker.wait_for_line("chronik_server::audit", topic, "127.0.0.1")]
-    assert [it.get("api") or it["message"] for it in events] == expected
+    assert [message for message, _ in itertools.groupby(it["message"] for it in events)] == expected

@@ -228,17 +228,18 @@ fn question_about(
     asking(question).with_resources(call.request().resources.clone())
 }
 
-/// The caller's principal, and whether it is a super user. `None` from Apache Kafka and earlier versions, and after an error.
-pub fn own_principal(client: &mut Client) -> Option<(String, bool)> {
+/// The caller's principal and then its groups, and whether it is a super user. `None` from Apache Kafka and earlier versions, and after an error.
+pub fn own_principal(client: &mut Client) -> Option<(Vec<String>, bool)> {
     let response = client.call(Target::Any, &asking(&Question::Principal));
     let Answer::Principal {
         name,
         is_super_user,
+        groups,
     } = answer_in(&response.ok()?)?
     else {
         return None;
     };
-    Some((name, is_super_user))
+    Some(([vec![name], groups].concat(), is_super_user))
 }
 
 fn asking(question: &Question) -> DescribeConfigsRequest {

@@ -18,6 +18,7 @@ pub mod records;
 pub mod tables;
 pub mod tokens;
 pub mod topics;
+pub mod traffic;
 pub mod transactions;
 pub mod users;
 pub mod words;

@@ -1,16 +1,18 @@
-//! `user create|set-password|import|list|delete`.
+//! `user create|set-password|import|list|traffic|delete`.
 
 mod import;
 
 use std::path::PathBuf;
+use std::time::Duration;
 
+use chronik_admin::traffic;
 use chronik_admin::users::{self, Salting};
-use chronik_client::{Client, ClientResult};
+use chronik_client::{Client, ClientResult, parse_duration};
 use chronik_model::ErrorCode;
 use clap::{Args, Subcommand};
 
 use crate::args::parse_non_empty;
-use crate::output::{Output, of_outcomes, unless_dry};
+use crate::output::{Output, of_outcomes, unless_dry, warn};
 use crate::table::Table;
 use crate::terminal;
 
@@ -32,6 +34,12 @@ pub enum UserCommand {
     Import(import::ImportArgs),
     /// List the users and their mechanisms.
     List,
+    /// Show the connections and bytes of each user, however it authenticates, the busiest first.
+    Traffic {
+        /// Measure the rates over this time.
+        #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration)]
+        over: Duration,
+    },
     /// Delete users and their delegation tokens. Their ACLs, quotas and open connections stay.
     Delete {
         /// Users to delete.
@@ -78,6 +86,7 @@ pub(crate) fn run(command: &UserCommand, client: &mut Client) -> ClientResult<Ou
         }
         UserCommand::Import(args) => return import::run(args, client),
         UserCommand::List => return Ok(Table::of(&users::list(client)?).into()),
+        UserCommand::Traffic { over } => return show_traffic(client, *over),
         UserCommand::Delete {
             users,
             if_exists,
@@ -91,4 +100,14 @@ pub(crate) fn run(command: &UserCommand, client: &mut Client) -> ClientResult<Ou
         }
     };
     of_outcomes("user", done, outcomes, excuse)
+}
+
+fn show_traffic(client: &mut Client, span: Duration) -> ClientResult<Output> {
+    let (users, silent) = traffic::measure(client, span)?;
+    for node in silent {
+        warn(&format!(
+            "node {node} does not answer, so its figures are missing"
+        ));
+    }
+    Ok(Table::of(&users).into())
 }

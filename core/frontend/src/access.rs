@@ -1,11 +1,14 @@
 //! The rights of connections, where no handler checks them: Produce, Fetch, and tunnels.
 //!
-//! A tunnel begins with an introduction: the principal and the address of the client that it is for. From then on the
+//! A tunnel begins with an introduction: the principal, the address and the groups of the client that it is for. From then on the
 //! receiving node takes the connection for that client's. Only a principal with ClusterAction may introduce anybody.
 //!
 //! ```text
-//! request header v1 with key 10020, version 0 | principal's type | its name | host     compact strings; no answer
+//! request header v1 with key 10020, version 0 | principal's type | its name | host | groups     compact; no answer
 //! ```
+//!
+//! The groups are an int32 count, which is -1 if they are unknown, and their names. Both are left out if there are none. A node of 0.4.0
+//! stops reading before them. So they are sent at every level: a tunnel that outlasts the raise must have them.
 
 use std::sync::Arc;
 
@@ -16,6 +19,7 @@ use chronik_model::{ErrorCode, Now, Principal, mutant};
 use chronik_protocol::frame::{seal_frame, start_frame};
 use chronik_protocol::{Reader, RequestHeader, TopicRef, WireError, Writer};
 use chronik_security::authorizer::Resource;
+use chronik_security::groups::Groups;
 
 use super::{CloseReason, Connection, Environment};
 use crate::api::Context;
@@ -66,6 +70,14 @@ pub(super) fn introduction(env: &Environment, client: &Client) -> Option<Bytes> 
     writer.string(&client.principal.kind);
     writer.string(&client.principal.name);
     writer.string(&client.host);
+    if client.groups != Groups::None {
+        let names = client.groups.names();
+        writer.i32(match client.groups {
+            Groups::Unknown => -1,
+            Groups::None | Groups::Of(_) => i32::try_from(names.len()).unwrap_or(-1),
+        });
+        names.iter().for_each(|name| writer.string(name));
+    }
     seal_frame(&mut frame, 0).expect("a name is far below 2 GiB");
     Some(frame.freeze())
 }
@@ -97,6 +109,7 @@ pub(super) fn take_introduction(
     connection.barrier = client.is_err();
     connection.client = Arc::new(client.map_err(CloseReason::Malformed)?);
     connection.is_introduced = true;
+    connection.traffic.exempt();
     Ok(())
 }
 
@@ -108,5 +121,14 @@ fn introduced(node: &Client, body: &Bytes) -> Result<Client, WireError> {
         name: reader.string()?.to_owned().into(),
     };
     client.host = reader.string()?.into();
+    client.groups = match reader.remaining() {
+        0 => Groups::None,
+        _ => match reader.i32()? {
+            ..0 => Groups::Unknown,
+            count => Groups::of(Result::<Vec<_>, _>::from_iter(
+                (0..count).map(|_| reader.string()),
+            )?),
+        },
+    };
     Ok(client)
 }

@@ -116,6 +116,7 @@ pub(crate) mod support;
 mod sync_group;
 mod table;
 pub(crate) mod tokens;
+mod traffic;
 pub(crate) mod transactions;
 mod turn;
 mod txn_offset_commit;
@@ -451,6 +452,7 @@ pub(crate) const TABLE: &[Row] = &[
     row(ApiKey::Table, 0, 0, forward::table_leader, table::handle,
         &[DescribeConfigs.on(Topic), AlterConfigs.on(Topic), ClusterAction.on(Cluster), Describe.on(Cluster)]),
     row(ApiKey::ChangeRecords, 0, 0, forward::changing_leader, change_records::handle, &[Read.on(Group), Read.on(Topic)]),
+    row(ApiKey::Traffic, 0, 0, node_first, traffic::handle, &[Describe.on(Cluster)]),
 ];
 
 /// The row of an API.

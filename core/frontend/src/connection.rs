@@ -6,8 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_messages::{Client, ConnectionId, ReplyPieces};
 use chronik_model::{Mono, mutant};
+use chronik_telemetry::{Traffic, UserConnection};
 
 use super::api::share_group_heartbeat::Heartbeats;
+use super::changes::LastCommit;
 use super::fetch::share::Lent;
 use super::fetch::{FetchSlot, FollowerSession};
 use super::intake::{Admission, SMALL_REQUEST_BYTES};
@@ -59,6 +61,11 @@ pub(crate) struct Connection {
     pub(super) meter: Option<Box<Meter>>,
     /// Set once the client has named its software, or has asked about its metrics.
     pub(super) reporter: Option<Box<Reporter>>,
+    /// The host adds the bytes of its socket here.
+    pub(super) traffic: Arc<Traffic>,
+    /// Set while it counts for a user.
+    pub(super) counted: Option<UserConnection>,
+    pub(super) last_commit: LastCommit,
     pub(super) admission: Admission,
     /// Its last large request was slow to come.
     pub(super) sends_slowly: bool,
@@ -97,6 +104,9 @@ impl Connection {
             heartbeats: None,
             meter: None,
             reporter: None,
+            traffic: Arc::default(),
+            counted: None,
+            last_commit: None,
             admission: Admission::Free,
             sends_slowly: false,
             inflow: Inflow::default(),

@@ -4,11 +4,15 @@
 //! reply that is ready waits there until all before it have left.
 
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_controller::ControllerRequest;
 use chronik_coordinator::GroupRequest;
-use chronik_messages::{Asker, ConnectionId, Permissions, QuorumInput, ReplyPieces, Ticket};
+use chronik_messages::{
+    Asker, ConnectionId, LogLevel, LoggerChange, Permissions, QuorumInput, RegistryQuestion,
+    ReplyPieces, Ticket,
+};
 use chronik_model::{Now, TopicPartition};
 use chronik_protocol::calls::is_call;
 use chronik_protocol::stream::REPORT;
@@ -18,7 +22,7 @@ use super::access::{INTRODUCTION, take_introduction};
 use super::leader_hints::disconnects_at_metadata;
 use super::{CloseReason, Connection, Frontend, FrontendOutput, Notice, Observation, Slot};
 use crate::api::share_group_heartbeat::Heartbeats;
-use crate::api::{Context, HandlerError, Outcome, Request, Way, serve};
+use crate::api::{AfterPartitions, Context, HandlerError, Outcome, Request, Way, serve};
 
 impl Frontend {
     /// Takes one request of a connection, without its length prefix. [`Frontend::step`] calls this.
@@ -45,13 +49,8 @@ impl Frontend {
         // Nothing sees a frame before authentication does. Quotas come last, so that a Produce which is put back counts once.
         if let Some(login) = &connection.login
             && !login.server.lets_pass(now.mono, &frame)
-            && let ControlFlow::Break(reply) =
-                self.logins
-                    .authenticate(now, &self.env.view, connection, &frame, out)
+            && self.authenticate(now, id, &frame, out).is_break()
         {
-            if let Some(reply) = reply {
-                self.connections.reply(id, reply);
-            }
             return;
         }
         let (view, connections) = (&self.env.view, &mut self.connections);
@@ -67,6 +66,37 @@ impl Frontend {
             self.observations.push(Observation::Malformed);
             out.push(FrontendOutput::Close(id, reason));
         }
+    }
+
+    /// Takes a frame that the connection's login does not let pass at sight. Breaks unless it is to be served.
+    #[cold]
+    fn authenticate(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        frame: &Bytes,
+        out: &mut Vec<FrontendOutput>,
+    ) -> ControlFlow<()> {
+        let connection = self.connections.of_request(id);
+        let before = Arc::clone(&connection.client);
+        let judged = (self.logins).authenticate(now, &self.env.view, connection, frame, out);
+        let ControlFlow::Break(reply) = judged else {
+            return ControlFlow::Continue(());
+        };
+        let is_first = before.login != connection.client.login;
+        let has_other_groups = !is_first && before.groups != connection.client.groups;
+        if is_first {
+            self.telemetry.enter(now, &self.env, connection);
+        }
+        if let Some(reply) = reply {
+            self.connections.reply(id, reply);
+        }
+        if has_other_groups {
+            // Tunnels and waiting fetches have the rights of the last login.
+            self.lend(now, out, |cx, _, forwarding| forwarding.end_tunnels(cx, id));
+            self.end_fetch_waits(now, id, out);
+        }
+        ControlFlow::Break(())
     }
 
     fn request(
@@ -236,7 +266,7 @@ impl Frontend {
                 self.connections.reply(id, frame);
             }
             Outcome::Loggers(changes, then) => {
-                out.push(FrontendOutput::Loggers(changes));
+                self.change_loggers(changes, out);
                 self.start(now, id, *then, out);
             }
             Outcome::Telemetry(answer) => {
@@ -277,10 +307,7 @@ impl Frontend {
                 let ticket = self.await_answers(id, 1, finish);
                 out.push(FrontendOutput::Search(ticket, Box::new(question)));
             }
-            Outcome::Registry(question, finish) => {
-                let ticket = self.await_answers(id, 1, finish);
-                out.push(FrontendOutput::Registry(ticket, question));
-            }
+            Outcome::Registry(question, finish) => self.ask_registry(id, question, finish, out),
             Outcome::Groups(requests, finish) => {
                 let requests = self.for_groups(id, requests);
                 self.start_partitions(now, id, requests, finish, out);
@@ -299,6 +326,27 @@ impl Frontend {
                 (self.producer_ids).request(&self.env.config, &mut self.connections, ticket, out);
             }
         }
+    }
+
+    /// A change that switches the audit log off is its last entry, and one that switches it on is its first.
+    fn change_loggers(&mut self, changes: Vec<LoggerChange>, out: &mut Vec<FrontendOutput>) {
+        if self.env.config.loggers.audit() >= LogLevel::Info {
+            out.extend(self.env.audit.take().map(FrontendOutput::Audit));
+        }
+        out.push(FrontendOutput::Loggers(changes));
+    }
+
+    fn ask_registry(
+        &mut self,
+        id: ConnectionId,
+        question: Box<RegistryQuestion>,
+        finish: AfterPartitions,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let ticket = self.await_answers(id, 1, finish);
+        let client = self.connections.client(id);
+        self.changes.asked_registry(ticket, client, &question.call);
+        out.push(FrontendOutput::Registry(ticket, question));
     }
 
     /// Gives each request the permissions of its client. The connection notes whose heartbeats it carries.
@@ -334,7 +382,7 @@ impl Frontend {
             );
         }
         let client = self.connections.client(ticket.connection);
-        self.topic_audit.asked(ticket, client, &request);
+        self.changes.asked_controller(ticket, client, &request);
         let asker = Asker::Request(ticket);
         let ask = QuorumInput::Request { asker, request };
         out.push(FrontendOutput::Quorum(ask));

@@ -305,6 +305,15 @@ impl Forwarding {
         }
     }
 
+    /// Ends the tunnels of a client, so that new ones introduce it again. Its client retries what was in them.
+    pub(super) fn end_tunnels(&mut self, cx: &mut StepContext<'_>, client: ConnectionId) {
+        while let Some(tunnel) = (self.tunnels.get(&client)).and_then(|it| it.values().next()) {
+            let id = tunnel.id;
+            cx.out.push(FrontendOutput::Tunnel(id, TunnelOrder::Finish));
+            self.end_tunnel(cx, client, id.node_id, None);
+        }
+    }
+
     /// Fails the requests in a tunnel. With a reason, the host has yet to close it.
     fn end_tunnel(
         &mut self,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use chronik_messages::{Client, ConnectionId};
 use chronik_model::{Mono, Now};
 use chronik_security::sasl::KeySet;
+use chronik_telemetry::Traffic;
 
 use crate::{Frontend, LoginRules, Logins, SharedClients, SharedLedger};
 
@@ -41,6 +42,12 @@ impl Frontend {
     /// Keeps client metrics in the store of the whole broker from now on.
     pub fn share_clients(&mut self, store: Arc<dyn SharedClients>) {
         self.telemetry.share_store(store);
+    }
+
+    /// Where the host is to count the bytes of a connection, for its user.
+    #[must_use]
+    pub fn traffic(&self, id: ConnectionId) -> Option<Arc<Traffic>> {
+        self.connections.peek(id).map(|it| Arc::clone(&it.traffic))
     }
 
     /// Counts in the ledger of the whole broker from now on. A frontend that is alone needs none.

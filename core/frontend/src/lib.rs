@@ -12,6 +12,7 @@
 
 mod access;
 pub mod api;
+mod changes;
 mod connection;
 mod connections;
 mod dispatch;
@@ -32,7 +33,6 @@ mod slots;
 mod step_context;
 mod telemetry;
 mod timers;
-mod topic_audit;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -51,6 +51,7 @@ use chronik_protocol::{ApiKey, ApiVersionRange};
 use api::Context;
 use api::access::Audit;
 pub use api::access::AuditEvents;
+use changes::Changes;
 use connection::Connection;
 use connections::Connections;
 use environment::Environment;
@@ -77,7 +78,6 @@ pub(crate) use slots::Slot;
 pub use telemetry::SharedClients;
 use telemetry::Telemetry;
 use timers::Timers;
-use topic_audit::TopicAudit;
 
 /// The name of the listener through which followers fetch.
 pub const BROKER_LISTENER: &str = "BROKER";
@@ -118,7 +118,7 @@ pub struct Frontend {
     shares: ShareRequests,
     forwarding: Forwarding,
     throttles: Throttles,
-    topic_audit: TopicAudit,
+    changes: Changes,
     telemetry: Telemetry,
     logins: Logins,
     scratch: Decompressor,
@@ -149,6 +149,8 @@ impl Frontend {
             "the view of another broker"
         );
         let seed = config.seed ^ u64::from(config.id.0);
+        let mut audit = Audit::default();
+        audit.follow(&config.loggers);
         Self {
             connections: Connections::new(&config),
             throttles: Throttles::new(&view),
@@ -156,7 +158,7 @@ impl Frontend {
             env: Environment {
                 config,
                 view,
-                audit: Audit::default(),
+                audit,
             },
             served: api::served_versions(),
             timers: Timers::default(),
@@ -168,7 +170,7 @@ impl Frontend {
             forwarding: Forwarding::default(),
             logins: Logins::none(seed),
             scratch: Decompressor::default(),
-            topic_audit: TopicAudit::default(),
+            changes: Changes::default(),
             early: VecDeque::new(),
             producer_ids: ProducerIds::default(),
             observations: Vec::new(),
@@ -201,7 +203,7 @@ impl Frontend {
                     ticket.frontend, self.env.config.id,
                     "a reply for another frontend"
                 );
-                self.topic_audit.answered(now, &self.env, ticket, &reply);
+                (self.changes).controller_answered(now, &self.env, ticket, &reply);
                 self.await_view(now, (ticket, reply, offset), out);
             }
             FrontendInput::ProducerIds(ids) => {
@@ -217,7 +219,7 @@ impl Frontend {
                     self.lower_barrier(now, id, out);
                 }
             }
-            FrontendInput::Loggers(loggers) => self.env.config.loggers = loggers,
+            FrontendInput::Loggers(loggers) => self.follow_loggers(loggers),
             FrontendInput::Keys(listener, keys) => self.logins.set_keys(listener, keys),
             FrontendInput::Linger => {
                 assert!(self.farewell.is_none(), "a node stops once");
@@ -290,6 +292,13 @@ impl Frontend {
         self.env.context(now, self.connections.client(id), api)
     }
 
+    fn follow_loggers(&mut self, loggers: Arc<Loggers>) {
+        self.env.audit.follow(&loggers);
+        self.env.config.loggers = loggers;
+        // The audit log hears only of a write that is checked.
+        self.cached = None;
+    }
+
     fn is_from_broker(&self, id: ConnectionId) -> bool {
         self.env.may_be_broker(self.connections.client(id))
     }
@@ -302,6 +311,9 @@ impl Frontend {
         let forwards = client.is_confined || self.env.addresses(&client).forwards();
         let mut connection = Connection::new(id, Arc::new(client), forwards);
         self.logins.connected(now, &mut connection);
+        if connection.login.is_none() {
+            self.telemetry.enter(now, &self.env, &mut connection);
+        }
         self.connections.insert(connection);
     }
 
@@ -320,7 +332,7 @@ impl Frontend {
             let ticket = self.connections.ticket(id, u64::MAX);
             out.push(heartbeats.hang_up(ticket, self.env.config.shard_count));
         }
-        self.telemetry.leave(&connection);
+        self.telemetry.leave(now, &connection);
         if let Some((at, request)) = connection.produce_timer {
             self.timers.disarm(at, self.connections.ticket(id, request));
         }

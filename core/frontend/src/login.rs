@@ -7,6 +7,7 @@ mod server;
 use std::collections::BTreeMap;
 
 use chronik_model::Principal;
+use chronik_security::groups::Groups;
 use chronik_security::sasl::{JwtRules, Mechanism, PlainUsers, Refusal};
 
 pub use caller::{Caller, CallerStep};
@@ -37,6 +38,8 @@ pub struct LoginReport {
     pub mechanism: Option<Mechanism>,
     /// The name that the client has given, or that it had before.
     pub user: Option<String>,
+    /// The groups that it is in now.
+    pub groups: Groups,
     /// Whether the connection had logged in before (KIP-368).
     pub is_repeated: bool,
     /// Who the client is now.

@@ -131,13 +131,14 @@ impl Logins {
             }
             Verdict::Reply(reply) => reply,
             // A tunnel that logs in again stays its client's, and must not get the rights of its node back.
-            Verdict::Admit(reply, _) if connection.client.login != Login::None => {
+            Verdict::Admit(reply, _) if connection.is_introduced => {
                 self.close_at(connection, None);
                 reply
             }
             Verdict::Admit(reply, admitted) => {
                 connection.client = Arc::new(Client {
                     principal: admitted.principal,
+                    groups: admitted.groups,
                     login: if admitted.is_token {
                         Login::DelegationToken
                     } else {

@@ -416,7 +416,7 @@ fn counted<'a>(
     (!is_of_node).then_some(((row.key, version), header.client_id.unwrap_or_default()))
 }
 
-fn is_for_brokers(env: &Environment, listener: usize) -> bool {
+pub(super) fn is_for_brokers(env: &Environment, listener: usize) -> bool {
     let identity = &env.config.identity;
     let used = identity.listener(listener);
     identity.nodes > 1 && used.is_some_and(|used| used.listener == BROKER_LISTENER)

@@ -141,7 +141,7 @@ impl Frontend {
                 let slot = self.connections.slot(ticket);
                 *slot.expect("it has just been answered") =
                     gathering(asks.len(), Finish::Reply(finish));
-                self.ask_partitions(ticket, asks, out);
+                self.ask_and_note(now, ticket, asks, out);
             }
             Ok(Outcome::Reply(frame)) => {
                 (self.connections).fill(ticket, Ok(ReplyPieces::One(frame)), out);
@@ -162,9 +162,9 @@ impl Frontend {
     ) {
         let ticket = self.await_answers(id, asks.len(), finish);
         if asks.is_empty() {
-            self.finish_partitions(now, ticket, out);
+            return self.finish_partitions(now, ticket, out);
         }
-        self.ask_partitions(ticket, asks, out);
+        self.ask_and_note(now, ticket, asks, out);
     }
 
     /// The last answer is that about the volume.
@@ -288,6 +288,21 @@ impl Frontend {
         self.connections.push(id, gathering(count, finish))
     }
 
+    /// Asks the partitions, and notes for the audit log what that would change.
+    fn ask_and_note(
+        &mut self,
+        now: Now,
+        ticket: Ticket,
+        asks: Vec<(TopicPartition, impl AskPartition)>,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let first = out.len();
+        self.ask_partitions(ticket, asks, out);
+        let connection = self.connections.of_request(ticket.connection);
+        let asked = out.split_at(first).1;
+        (self.changes).asked_shards(now, &self.env.view, connection, asked);
+    }
+
     fn ask_partitions(
         &self,
         ticket: Ticket,
@@ -308,6 +323,7 @@ impl Frontend {
         answer: PartitionAnswer,
         out: &mut Vec<FrontendOutput>,
     ) {
+        (self.changes).partition_answered(now, &self.env, ticket, &answer);
         let Some(Slot::Partitions(slot)) = self.connections.slot(ticket) else {
             assert!(
                 self.connections.get(ticket.connection).is_none(),

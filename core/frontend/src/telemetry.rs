@@ -1,4 +1,5 @@
-//! Client metrics (KIP-714) in a frontend: the session of each connection, and the way to the node's store.
+//! Client metrics (KIP-714) in a frontend: the session of each connection, and the way to the node's store. That store
+//! also counts connections and bytes by user.
 
 use std::fmt;
 use std::sync::Arc;
@@ -7,10 +8,11 @@ use chronik_messages::{Client, ClusterView};
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_protocol::Reader;
 use chronik_telemetry::{
-    Instance, InstanceId, MAX_WORD_BYTES, Push, Session, Store, Subscriptions, Terms, Who,
+    Instance, InstanceId, MAX_WORD_BYTES, Push, Session, Store, Subscriptions, Terms, UserSample,
+    Who,
 };
 
-use super::Connection;
+use super::{Connection, Environment};
 
 /// The one store of a broker with several frontends. The host owns it, and lends it for one operation at a time.
 pub trait SharedClients: fmt::Debug + Send + Sync {
@@ -82,8 +84,22 @@ impl Telemetry {
         }
     }
 
+    /// Counts a connection for the user that it has just become known to be. Nodes are no users.
+    pub(super) fn enter(&mut self, now: Now, env: &Environment, connection: &mut Connection) {
+        let (client, traffic) = (&connection.client, &connection.traffic);
+        if client.principal.is_of_node() || crate::quotas::is_for_brokers(env, client.listener) {
+            return;
+        }
+        let (user, counted) = (&client.principal.name, &mut connection.counted);
+        assert!(counted.is_none(), "a connection has one user");
+        self.with_store(|store| *counted = Some(store.users().enter(now.mono, user, traffic)));
+    }
+
     /// Forgets a connection that is closed.
-    pub(super) fn leave(&mut self, connection: &Connection) {
+    pub(super) fn leave(&mut self, now: Now, connection: &Connection) {
+        if let Some(counted) = &connection.counted {
+            self.with_store(|store| store.users().leave(now.mono, counted));
+        }
         if let Some(session) = connection
             .reporter
             .as_ref()
@@ -154,6 +170,14 @@ impl TelemetryContext<'_> {
         self.telemetry
             .with_store(|store| instances = store.sample(self.now).0);
         instances
+    }
+
+    /// The users of this node.
+    pub(crate) fn users(&mut self) -> Vec<UserSample> {
+        let mut users = Vec::new();
+        self.telemetry
+            .with_store(|store| users = store.users().sample());
+        users
     }
 
     fn identify(&mut self, instance: InstanceId, client_id: String) -> (Who, Terms) {

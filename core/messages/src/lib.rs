@@ -35,7 +35,7 @@ pub use internal_topics::{
     OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC, offsets_topic, share_state_topic,
     transactions_topic,
 };
-pub use loggers::{LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
+pub use loggers::{AUDIT_LOGGER, LogLevel, LoggerChange, Loggers, ROOT_LOGGER};
 pub use metadata_log::{
     KnownTopics, MetadataTrim, MetadataWrite, SnapshotId, SnapshotInstall, encode_entry,
     hard_state_of, vote_of,

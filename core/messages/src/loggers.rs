@@ -5,9 +5,11 @@ use std::collections::BTreeMap;
 
 /// The logger that all others follow.
 pub const ROOT_LOGGER: &str = "root";
+/// The audit log. It follows no other logger, and is at [`LogLevel::Info`] unless it is named.
+pub const AUDIT_LOGGER: &str = "chronik_server::audit";
 
 /// How much a logger tells, in Kafka's words.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LogLevel {
     /// Nothing. It can be given at start only.
     Off,
@@ -106,7 +108,17 @@ impl Loggers {
     /// Loggers that have a level of their own, but for the root.
     pub fn own(&self) -> impl DoubleEndedIterator<Item = (&str, LogLevel)> {
         let own = self.own.iter();
-        own.filter_map(|(logger, level)| Some((logger.as_str(), (*level)?)))
+        own.filter_map(|(logger, level)| {
+            let fixed = (logger == AUDIT_LOGGER).then_some(LogLevel::Info);
+            Some((logger.as_str(), level.or(fixed)?))
+        })
+    }
+
+    /// The level of [`AUDIT_LOGGER`].
+    #[must_use]
+    pub fn audit(&self) -> LogLevel {
+        let own = self.own.get(AUDIT_LOGGER).copied().flatten();
+        own.unwrap_or(LogLevel::Info)
     }
 
     /// Every logger with the level that holds for it.

@@ -15,6 +15,7 @@ use chronik_model::{ErrorCode, LeaderEpoch, Offset, Principal, TopicPartition};
 use chronik_protocol::own::{mirror, registry};
 use chronik_protocol::stream::Report;
 use chronik_security::authorizer::Subject;
+use chronik_security::groups::Groups;
 use chronik_share::state::{StateRequest, StateResult};
 use chronik_storage::log::producers::ProducerSummary;
 use chronik_storage::log::{Expired, Retention};
@@ -70,6 +71,8 @@ pub struct Client {
     pub port: u16,
     /// Who it is to access rules, from the moment when it connects.
     pub principal: Principal,
+    /// The groups of its last login.
+    pub groups: Groups,
     /// How it has proved that.
     pub login: Login,
     /// It reaches this node only, whichever its listener is: its requests are forwarded.
@@ -96,6 +99,7 @@ impl Client {
             host: host.into(),
             port: 0,
             principal: Principal::ANONYMOUS,
+            groups: Groups::None,
             login: Login::None,
             is_confined: false,
         }
@@ -107,6 +111,7 @@ impl Client {
     pub fn subject(&self) -> Subject<'_> {
         Subject {
             principal: &self.principal,
+            groups: &self.groups,
             host: &self.host,
         }
     }

@@ -155,6 +155,7 @@ api_keys! {
     CancelRecords = 10_016 flexible NEVER,
     Table = 10_017 flexible NEVER,
     ChangeRecords = 10_018 flexible NEVER,
+    Traffic = 10_019 flexible NEVER,
 }
 
 impl ApiKey {

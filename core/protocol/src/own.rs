@@ -10,6 +10,7 @@ pub mod remote;
 pub mod restore;
 pub mod shares;
 pub mod table;
+pub mod traffic;
 pub mod turn;
 
 use bytes::Bytes;

@@ -9,6 +9,7 @@ use std::fmt;
 use chronik_model::Principal;
 use chronik_model::rights::{AddressRange, Operation, ResourceType};
 
+use crate::groups::GROUP_PREFIX;
 pub use filter::AclFilter;
 pub use set::Acls;
 
@@ -82,25 +83,32 @@ pub enum InvalidAcl {
 }
 
 impl AclFields<&str> {
-    /// How to correct a denial that no request can match. Kafka stores such a one, and it protects nothing.
+    /// If no request can match it, the words "would deny nothing" or "would allow nothing", and how to correct it. Kafka stores
+    /// such an ACL. `has_groups` says whether clients can have groups.
     #[must_use]
-    pub fn void_denial(&self) -> Option<&'static str> {
-        let user = self.principal.strip_prefix("User:").unwrap_or_default();
+    pub fn never_matches(&self, has_groups: bool) -> Option<String> {
+        let group = self.principal.strip_prefix(GROUP_PREFIX);
+        let who = (group.or_else(|| self.principal.strip_prefix("User:"))).unwrap_or_default();
         let is_address =
             self.host.parse::<IpAddr>().is_ok() || AddressRange::parse(self.host).is_some();
         let is_wildcard = self.name == WILDCARD && self.pattern == Pattern::Literal as i8;
         let is_topic = self.resource == ResourceType::Topic as i8;
-        if self.permission != Permission::Deny as i8 {
-            None
-        } else if user.is_empty() || user.trim() != user {
-            Some("write the principal as User:alice, or User:* for everybody")
+        let how = if who.is_empty() || who.trim() != who {
+            "write the principal as User:alice or Group:team, or User:* for everybody"
+        } else if who.ends_with('*') && self.principal != "User:*" {
+            "a principal has no prefix: name one user or group, or User:* for everybody"
+        } else if group.is_some() && !has_groups {
+            "groups come from bearer tokens, and no listener has OAUTHBEARER"
         } else if self.host != WILDCARD && !is_address {
-            Some("write the host as one IP address, a range such as 10.0.0.0/8, or *")
+            "write the host as one IP address, a range such as 10.0.0.0/8, or *"
         } else if is_topic && self.name.contains('*') && !is_wildcard {
-            Some("name one topic, a literal * for all, or a prefix without *")
+            "name one topic, a literal * for all, or a prefix without *"
         } else {
-            None
-        }
+            return None;
+        };
+        let is_denial = self.permission == Permission::Deny as i8;
+        let verb = if is_denial { "deny" } else { "allow" };
+        Some(format!("would {verb} nothing: {how}"))
     }
 }
 
@@ -163,6 +171,12 @@ impl Acl {
         }
     }
 
+    /// Whether its principal is a group.
+    #[must_use]
+    pub fn is_of_group(&self) -> bool {
+        self.principal.starts_with(GROUP_PREFIX)
+    }
+
     pub(crate) fn is_allow(&self) -> bool {
         self.permission == Permission::Allow
     }
@@ -187,7 +201,7 @@ impl Acl {
     }
 
     /// The type and the name of its principal.
-    fn principal(&self) -> (&str, &str) {
+    pub(crate) fn principal(&self) -> (&str, &str) {
         let parts = self.principal.split_once(':');
         parts.expect("a principal has a colon")
     }

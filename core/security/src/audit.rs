@@ -1,11 +1,17 @@
 //! The events of the audit log, and how bursts of them are counted.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 /// Most bytes of a text in an event. Clients choose names of up to 32 KiB.
 const MAX_TEXT_BYTES: usize = 512;
 /// Different events that one window remembers, of refusals and of the others each.
 const MAX_KEPT: usize = 200;
+/// First reads and writes that are remembered. With one more all are forgotten, and logged again.
+const MAX_FIRSTS: usize = 100_000;
+
+/// The words of a change of a logger's level.
+pub const LEVEL_SET: &str = "log level set";
 
 /// A refusal or an administrative change.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -18,8 +24,10 @@ pub struct AuditEvent {
     pub host: String,
     /// The API of the request, where it is known.
     pub api: Option<&'static str>,
-    /// The operation and its resource, or an ACL.
+    /// The operation and its resource, or the object of a change.
     pub what: String,
+    /// The new value of a change, or the groups of a login.
+    pub value: Option<String>,
     /// The rule that decided.
     pub rule: Option<String>,
 }
@@ -31,16 +39,10 @@ pub enum AuditKind {
     Refused,
     /// An operation that creates, deletes or alters was allowed. It may still fail.
     Allowed,
-    /// An ACL was created.
-    AclCreated,
-    /// An ACL was deleted.
-    AclDeleted,
-    /// A topic was created.
-    TopicCreated,
-    /// A topic was deleted.
-    TopicDeleted,
-    /// A topic got more partitions.
-    PartitionsAdded,
+    /// A change was made. The words say which, such as "quota set".
+    Changed(&'static str),
+    /// A user has read a topic or written to it for the first time. The words say which.
+    First(&'static str),
     /// A client has logged in.
     LoggedIn,
     /// A login has failed. The principal is the one that the client has claimed.
@@ -73,11 +75,7 @@ impl Bursts {
         let kept = match event.kind {
             AuditKind::Refused | AuditKind::LoginFailed => &mut self.refusals,
             AuditKind::Allowed | AuditKind::LoggedIn => &mut self.allowed,
-            AuditKind::AclCreated
-            | AuditKind::AclDeleted
-            | AuditKind::TopicCreated
-            | AuditKind::TopicDeleted
-            | AuditKind::PartitionsAdded => return true,
+            AuditKind::Changed(_) | AuditKind::First(_) => return true,
         };
         if let Some(repeats) = kept.get_mut(event) {
             *repeats += 1;
@@ -104,6 +102,25 @@ impl Bursts {
     }
 }
 
+/// The reads and writes that were logged.
+#[derive(Debug, Default)]
+pub struct Firsts(BTreeSet<u64>);
+
+impl Firsts {
+    /// None yet.
+    pub const NONE: Self = Self(BTreeSet::new());
+
+    /// Whether this one is new. It is not from now on.
+    pub fn admit(&mut self, access: impl Hash) -> bool {
+        if self.0.len() > MAX_FIRSTS {
+            self.0.clear();
+        }
+        let mut hasher = DefaultHasher::new();
+        access.hash(&mut hasher);
+        self.0.insert(hasher.finish())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -115,6 +132,7 @@ mod tests {
             host: "::1".to_owned(),
             api: None,
             what: format!("Delete on Topic:{number}"),
+            value: None,
             rule: None,
         }
     }

@@ -4,6 +4,8 @@
 //! 2. If a DENY applies, the answer is no.
 //! 3. If an ALLOW applies, the answer is yes.
 //! 4. Otherwise it is no, unless the resource has no ACL at all and `allow.everyone.if.no.acl.found` is set.
+//!
+//! Unlike in Kafka, an ACL or an item of `super.users` may name a group, and then applies to those who are in it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -12,6 +14,7 @@ use chronik_model::rights::{Operation, ResourceType};
 use chronik_model::{Principal, mutant};
 
 use crate::acl::{Acl, Acls, CLUSTER_NAME, Pattern, WILDCARD};
+use crate::groups::Groups;
 
 /// The values of `authorizer.class.name` that mean this authorizer.
 pub const AUTHORIZER_CLASSES: [&str; 2] = [
@@ -24,13 +27,16 @@ pub const AUTHORIZER_CLASSES: [&str; 2] = [
 pub struct Authorizer {
     super_users: Vec<Principal>,
     allows_without_acl: bool,
+    has_groups: bool,
 }
 
 /// Who asks.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subject<'a> {
     /// Its principal.
     pub principal: &'a Principal,
+    /// The groups that it is in.
+    pub groups: &'a Groups,
     /// Its address as [`std::net::IpAddr`] prints it.
     pub host: &'a str,
 }
@@ -66,6 +72,10 @@ impl Authorizer {
         (!text("authorizer.class.name").is_empty()).then(|| Self {
             super_users: Self::super_users(text("super.users")).flatten().collect(),
             allows_without_acl: text("allow.everyone.if.no.acl.found").eq_ignore_ascii_case("true"),
+            has_groups: settings.iter().any(|(key, value)| {
+                key.ends_with("sasl.enabled.mechanisms")
+                    && value.to_ascii_uppercase().contains("OAUTHBEARER")
+            }),
         })
     }
 
@@ -73,6 +83,12 @@ impl Authorizer {
     #[must_use]
     pub const fn allows_without_acl(&self) -> bool {
         self.allows_without_acl
+    }
+
+    /// Whether a client can be in a group: some listener takes bearer tokens.
+    #[must_use]
+    pub const fn has_groups(&self) -> bool {
+        self.has_groups
     }
 
     /// The items of a value of `super.users`: each is a principal, or else its text.
@@ -93,6 +109,14 @@ impl Authorizer {
         self.super_users.contains(principal) || principal.is_of_node()
     }
 
+    /// The same for somebody with its groups.
+    #[must_use]
+    pub fn is_super(&self, who: Subject<'_>) -> bool {
+        let is_own = |it: &Principal| it.kind == "Group" && who.groups.contains(&it.name);
+        self.is_super_user(who.principal)
+            || (matches!(who.groups, Groups::Of(_)) && self.super_users.iter().any(is_own))
+    }
+
     /// Allows or refuses one operation, by the rules at the head of this file.
     #[must_use]
     pub fn decide<'a>(
@@ -102,13 +126,13 @@ impl Authorizer {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Decision<'a> {
-        if self.is_super_user(who.principal) {
+        if self.is_super(who) {
             return Decision::SuperUser;
         }
         let (mut is_protected, mut allowing) = (false, None);
         for pattern in acls.of_resource(resource.kind, resource.name) {
             is_protected = true;
-            let applying = pattern.applying(who.principal, who.host);
+            let applying = pattern.applying(who);
             for acl in applying.filter(|acl| acl.covers(operation)) {
                 if !acl.is_allow() || mutant!(AllowBeatsDeny) {
                     return Decision::Acl(acl);
@@ -144,11 +168,11 @@ impl Authorizer {
             let prefixes = acls.prefixes(kind, name).filter(|_| !is_wildcard);
             let wildcard = acls.named(kind, Pattern::Literal, WILDCARD);
             let covering = same.into_iter().chain(wildcard).chain(prefixes);
-            let mut applying = covering.flat_map(|it| it.applying(who.principal, who.host));
+            let mut applying = covering.flat_map(|it| it.applying(who));
             applying.any(|acl| !acl.is_allow() && acl.names(operation))
         };
         let patterns = acls.of_type(kind);
-        let mut applying = patterns.flat_map(|it| it.applying(who.principal, who.host));
+        let mut applying = patterns.flat_map(|it| it.applying(who));
         applying.any(|acl| acl.is_allow() && acl.names(operation) && !is_denied(acl.name()))
     }
 
@@ -158,26 +182,45 @@ impl Authorizer {
         // No other ACL names the wildcards, so they stand for all users and hosts that have none of their own.
         let mut principals = BTreeSet::from([("User", WILDCARD)]);
         let mut hosts = BTreeSet::from([WILDCARD]);
+        let (mut allowed, mut denied) = (BTreeSet::from([None]), BTreeSet::from([None]));
         let of_topic = |name| acls.of_resource(ResourceType::Topic, name);
-        for pattern in of_topic(topic).chain(of_topic(other)) {
-            for (principal, host) in pattern.subjects() {
-                principals.insert(principal);
-                hosts.insert(host);
-            }
-        }
-        principals.into_iter().all(|(kind, name)| {
-            let principal = &Principal {
-                kind: kind.to_owned().into(),
-                name: name.to_owned().into(),
+        let patterns = of_topic(topic).chain(of_topic(other));
+        for (acl, host) in patterns.flat_map(|it| it.subjects()) {
+            match (acl.is_of_group(), acl.is_allow()) {
+                (true, true) => allowed.insert(Some(acl.principal().1)),
+                (true, false) => denied.insert(Some(acl.principal().1)),
+                (false, _) => principals.insert(acl.principal()),
             };
-            hosts.iter().all(|&host| {
-                let has = |operation, name| {
-                    let who = Subject { principal, host };
-                    (self.decide(acls, who, operation, Resource::topic(name))).is_allowed()
-                };
-                has(Operation::Describe, other)
-                    || !(has(Operation::Write, topic) || has(Operation::AlterConfigs, topic))
-            })
+            hosts.insert(host);
+        }
+        // Anybody may be in any groups. One is enough to be allowed to write, and another to be denied the description.
+        let pairs = allowed
+            .iter()
+            .flat_map(|a| denied.iter().map(move |b| [*a, *b]));
+        let memberships = Vec::from_iter(pairs.map(|it| Groups::of(it.into_iter().flatten())));
+        let holds_for = |who: Subject<'_>| {
+            let has = |operation, name| {
+                (self.decide(acls, who, operation, Resource::topic(name))).is_allowed()
+            };
+            has(Operation::Describe, other)
+                || !(has(Operation::Write, topic) || has(Operation::AlterConfigs, topic))
+        };
+        let principals = Vec::from_iter(principals.into_iter().map(|(kind, name)| Principal {
+            kind: kind.to_owned().into(),
+            name: name.to_owned().into(),
+        }));
+        principals.iter().all(|principal| {
+            let at = |host| {
+                let mut all = memberships.iter();
+                all.all(|groups| {
+                    holds_for(Subject {
+                        principal,
+                        groups,
+                        host,
+                    })
+                })
+            };
+            hosts.iter().copied().all(at)
         })
     }
 }

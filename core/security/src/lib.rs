@@ -3,5 +3,6 @@
 pub mod acl;
 pub mod audit;
 pub mod authorizer;
+pub mod groups;
 pub mod quotas;
 pub mod sasl;

@@ -119,6 +119,11 @@ impl Change {
         if let Some([name, _]) = names.array_windows().find(|[one, next]| one == next) {
             return Err(Invalid(format!("the key {name} is there more than once")));
         }
+        if let Some(how) = entity.never_matches()
+            && asked.iter().any(|(_, value)| value.is_some())
+        {
+            return Err(Invalid(format!("this quota would limit nobody: {how}")));
+        }
         let keys = Key::ALL.into_iter().filter(|key| entity.takes(*key));
         let mut changes = Vec::new();
         for (name, value) in asked {

@@ -87,6 +87,9 @@ pub enum Answer {
         name: String,
         /// No ACL applies to it.
         is_super_user: bool,
+        /// The groups of its token, such as `Group:pay`.
+        #[serde(default)]
+        groups: Vec<String>,
     },
     /// One for each question; `None` for one that has no answer.
     Each(Vec<Option<Self>>),

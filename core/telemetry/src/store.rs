@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use chronik_model::Mono;
 
-use crate::{InstanceId, Reading, Series, Session, Terms, Who};
+use crate::{InstanceId, Reading, Series, Session, Terms, Users, Who};
 
 /// Instances of a node.
 pub(crate) const MAX_INSTANCES: usize = 16_384;
@@ -21,6 +21,7 @@ const SWEEP_MS: i64 = 1_000;
 pub struct Store {
     instances: BTreeMap<InstanceId, Entry>,
     counts: Counts,
+    users: Users,
     /// Something has found no room since the last sweep.
     is_crowded: bool,
     next_sweep: Mono,
@@ -104,6 +105,11 @@ impl Store {
             until: now.plus_ms(KEPT_INTERVALS * i64::from(terms.interval_ms)),
         };
         self.instances.insert(who.instance, entry);
+    }
+
+    /// The connections and bytes of each user.
+    pub const fn users(&mut self) -> &mut Users {
+        &mut self.users
     }
 
     /// A push was answered with an error.

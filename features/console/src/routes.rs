@@ -52,6 +52,7 @@ pub(crate) const ROUTES: &[Route] = &[
     transactions::LIST,
     clients::LIST,
     clients::DESCRIBE,
+    clients::TRAFFIC,
     settings::OF_NODE,
     settings::HISTORY,
     settings::REVERT,

@@ -118,7 +118,7 @@ const SUBJECTS: [(&str, &str); 19] = [
     ("Share groups", "errors.deadletterqueue. group.share. share."),
     ("Transactions and producers", "add. producer. transaction"),
     ("TLS", "ssl."),
-    ("Authentication (SASL)", "connection.failed. connections.max.reauth. delegation. http. org.apache.kafka.sasl. principal. sasl."),
+    ("Authentication (SASL)", "chronik.oauthbearer. connection.failed. connections.max.reauth. delegation. http. org.apache.kafka.sasl. principal. sasl."),
     ("ACLs and quotas", "allow. authorizer. client.quota. controller.quota. quota. super."),
     ("Logging, metrics and console", "console. log.format log.level metrics. telemetry."),
     ("Search", "chronik.search. search."),

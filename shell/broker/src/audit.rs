@@ -7,22 +7,29 @@ use std::time::Duration;
 
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
-use chronik_security::audit::{AuditEvent, AuditKind, Bursts};
+use chronik_security::audit::{AuditEvent, AuditKind, Bursts, Firsts, LEVEL_SET};
 
 const WINDOW: Duration = Duration::from_secs(5);
 
 /// The events of all threads since the window began; `None` between windows.
 static BURSTS: Mutex<Option<Bursts>> = Mutex::new(None);
+/// Each event loop has first reads and writes of its own. These are the node's.
+static FIRSTS: Mutex<Firsts> = Mutex::new(Firsts::NONE);
 
 /// Writes or counts events. `unlisted` counts refusals without an event.
 pub(crate) fn write(events: &[AuditEvent], unlisted: u64) {
+    if (events.iter()).any(|it| it.kind == AuditKind::Changed(LEVEL_SET)) {
+        // The log may be off when the window ends.
+        end_window();
+        *lock(&FIRSTS) = Firsts::NONE;
+    }
     let mut window = lock(&BURSTS);
     let begins = window.is_none();
     let bursts = window.get_or_insert_default();
     bursts.add_unlisted(unlisted);
     let admitted: Vec<_> = events.iter().filter(|it| bursts.admit(it)).collect();
     drop(window);
-    for event in admitted {
+    for event in admitted.into_iter().filter(|it| !is_known(it)) {
         line(event, None);
     }
     let wait = || {
@@ -47,15 +54,16 @@ pub(crate) fn end_window() {
     }
 }
 
+fn is_known(event: &AuditEvent) -> bool {
+    matches!(event.kind, AuditKind::First(_))
+        && !lock(&FIRSTS).admit((&event.principal, &event.host, &event.what))
+}
+
 fn line(event: &AuditEvent, repeats: Option<u64>) {
     let message = match event.kind {
         AuditKind::Refused => "refused",
         AuditKind::Allowed => "allowed",
-        AuditKind::AclCreated => "ACL created",
-        AuditKind::AclDeleted => "ACL deleted",
-        AuditKind::TopicCreated => "topic created",
-        AuditKind::TopicDeleted => "topic deleted",
-        AuditKind::PartitionsAdded => "partitions added",
+        AuditKind::Changed(deed) | AuditKind::First(deed) => deed,
         AuditKind::LoggedIn => "logged in",
         AuditKind::LoginFailed => "login failed",
     };
@@ -65,6 +73,7 @@ fn line(event: &AuditEvent, repeats: Option<u64>) {
         host = event.host,
         api = event.api,
         what = event.what,
+        value = event.value,
         rule = event.rule,
         repeats,
         "{message}"

@@ -1,13 +1,13 @@
-//! The metrics that clients have pushed, which all event loops keep in one store.
+//! The metrics that clients have pushed, and the traffic of users, which all event loops keep in one store.
 
 use std::sync::Mutex;
 
 use chronik_model::Mono;
 use chronik_node::SharedClients;
 use chronik_runtime::sync::lock;
-use chronik_telemetry::{Counts, Instance, Store};
+use chronik_telemetry::{Counts, Instance, Store, UserSample};
 
-/// Only requests for client metrics, the ends of their connections and scrapes take the lock. No other lock is taken under it.
+/// Only requests for client metrics, logins, the beginnings and ends of connections, and scrapes take the lock. No other lock is taken under it.
 #[derive(Debug, Default)]
 pub(crate) struct Clients(Mutex<Store>);
 
@@ -15,6 +15,11 @@ impl Clients {
     /// What a scrape shows.
     pub(crate) fn sample(&self, now: Mono) -> (Vec<Instance>, Counts) {
         lock(&self.0).sample(now)
+    }
+
+    /// The connections and bytes of each user.
+    pub(crate) fn users(&self) -> Vec<UserSample> {
+        lock(&self.0).users().sample()
     }
 }
 

@@ -53,7 +53,7 @@ impl OpenConnections {
     /// Counts the connections. Their buffers are a part of the budget.
     pub(crate) fn add_usage(&self, usage: &mut Usage) {
         /// Of an idle one without TLS, in the event loop and the frontend.
-        const EACH_BYTES: usize = 800;
+        const EACH_BYTES: usize = 900;
         let counts = lock(&self.counts);
         let all = counts.all + counts.brokers;
         usage.add(all, all * EACH_BYTES);

@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 
 use chronik_node::LoginReport;
 use chronik_security::audit::{AuditEvent, AuditKind};
+use chronik_security::groups::Groups;
 use chronik_security::sasl::Credentials;
 
 /// The side of logins that all threads see.
@@ -53,6 +54,8 @@ pub(crate) fn audit(listener: &str, host: &str, report: &LoginReport) {
         host: host.to_owned(),
         api: None,
         what,
+        value: (report.groups != Groups::None)
+            .then(|| AuditEvent::short(&report.groups.to_string())),
         rule,
     };
     crate::audit::write(&[event], 0);

@@ -126,6 +126,8 @@ pub struct StoreSample {
     pub throttled: Vec<(Account, Throttled)>,
     /// The clients with the metrics that they have pushed, and the sums of their store.
     pub clients: (Vec<chronik_telemetry::Instance>, chronik_telemetry::Counts),
+    /// The connections and bytes of each user.
+    pub users: Vec<chronik_telemetry::UserSample>,
     /// The ports with TLS.
     pub tls: Vec<TlsSample>,
     /// The memory budget.

@@ -22,6 +22,7 @@ mod tls;
 mod traffic;
 mod transactions;
 mod trouble;
+mod users;
 
 pub(super) use clients::write_pushed;
 
@@ -87,6 +88,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Who is connected?",
         families: connections::CONNECTIONS,
+    },
+    Section {
+        question: "Who sends and receives how much?",
+        families: users::USERS,
     },
     Section {
         question: "Do clients push their metrics?",

@@ -224,6 +224,9 @@ impl<'a> Keys<'a> {
                 subject_claim: text("sasl.oauthbearer.sub.claim.name")
                     .unwrap_or("sub")
                     .to_owned(),
+                groups_claim: text("chronik.oauthbearer.groups.claim.name")
+                    .unwrap_or("groups")
+                    .to_owned(),
                 skew_ms: skew_s.max(0) * 1000,
             },
             // As in Kafka, a negative size is no limit.

@@ -10,7 +10,7 @@ use crate::configs;
 /// Who asks, as ACLs see it.
 #[derive(Debug, Default)]
 pub struct Caller {
-    /// Its principal, or the usual ones for its login.
+    /// Its principal and its groups, or the usual principals for its login.
     principals: Vec<String>,
     /// `None` if the cluster does not tell.
     is_super_user: Option<bool>,
@@ -24,7 +24,7 @@ impl Caller {
         let told = configs::own_principal(client);
         let is_super_user = told.as_ref().map(|it| it.1);
         let principals = match told {
-            Some((principal, false)) => vec![principal],
+            Some((principals, false)) => principals,
             // An anonymous super user has no usual name, so it can delete what is allowed to all anonymous clients.
             Some((_, true)) | None => {
                 let names = client.login().usual_names().into_iter();
@@ -38,7 +38,7 @@ impl Caller {
         }
     }
 
-    /// Its principal, or the usual ones for its login.
+    /// Its principal and its groups, or the usual principals for its login.
     #[must_use]
     pub fn principals(&self) -> &[String] {
         &self.principals

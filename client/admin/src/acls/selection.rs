@@ -20,7 +20,7 @@ const MOST_ACLS: usize = 10_000;
 /// Every combination of these principals, hosts, operations and resources. In a search, what is left out matches everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args)]
 pub struct Selection {
-    /// Who is allowed, such as User:ann or 'User:*'; repeatable.
+    /// Who is allowed, such as User:ann, Group:pay or 'User:*'; repeatable.
     #[arg(long, alias = "allow-principal", value_name = "PRINCIPAL")]
     pub allow: Vec<String>,
     /// Who is denied, whatever else allows it; repeatable.
@@ -101,12 +101,11 @@ impl Acl {
         alike.check()
     }
 
-    /// Why it may not do what its author expects. Unlike a topic, a group or a user may have a `*` in its name.
+    /// Why it may not do what its author expects. Unlike a topic, a group or a transactional id may have a `*` in its name.
     pub fn warning(&self) -> Option<String> {
-        let is_odd = |it: &&String| it.ends_with('*') && *it != WILDCARD && *it != "User:*";
-        let name = [&self.name, &self.principal].into_iter().find(is_odd)?;
+        let name = Some(&self.name).filter(|it| it.ends_with('*') && *it != WILDCARD)?;
         Some(format!(
-            "the * in '{name}' is no wildcard. Resources can have a prefix, with the pattern prefixed; principals can not"
+            "the * in '{name}' is no wildcard. Resources can have a prefix, with the pattern prefixed"
         ))
     }
 
@@ -226,9 +225,15 @@ impl Selection {
             if name.is_empty() {
                 return Err("the name of a principal is empty: write User:* for everybody".into());
             }
-            if kind != "User" && kind.eq_ignore_ascii_case("User") {
+            if name.ends_with('*') && (kind, name) != ("User", WILDCARD) {
+                let why =
+                    "a principal has no prefix: name one user or group, or User:* for everybody";
+                return Err(why.into());
+            }
+            let is_meant = |it: &&str| kind != *it && kind.eq_ignore_ascii_case(it);
+            if let Some(meant) = ["User", "Group"].into_iter().find(is_meant) {
                 let name = plain(name);
-                return Err(format!("a principal's type is exact: write User:{name}"));
+                return Err(format!("a principal's type is exact: write {meant}:{name}"));
             }
         }
         Ok(())

@@ -7,7 +7,7 @@ use chronik_cli::report::count;
 use chronik_cli::transfer::cluster::Cluster;
 use chronik_cli::transfer::state::Quota;
 use chronik_client::ClientError;
-use chronik_mirror::coordinator::{applies_to, void_denial};
+use chronik_mirror::coordinator::{applies_to, left_out};
 use chronik_model::{ErrorCode, IntoBTree};
 
 use super::plan::{Plan, Planned};
@@ -72,29 +72,24 @@ pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<Stri
         return Ok(notes);
     }
     notes.extend(restore_quotas(&snapshot.quotas, cluster)?);
-    let mut effective = Vec::new();
-    for acl in &snapshot.acls {
-        let Some(note) = void_denial(acl) else {
-            effective.push(acl.clone());
-            continue;
-        };
-        match cluster.create_acls(std::slice::from_ref(acl)) {
+    // Those that deny come first. One that the cluster may refuse has a request of its own.
+    let together = (snapshot.acls).chunk_by(|a, b| left_out(a).or_else(|| left_out(b)).is_none());
+    for some in together.flat_map(|it| it.chunks(ACLS_AT_ONCE)) {
+        match cluster.create_acls(some) {
+            Ok(true) => {}
+            Ok(false) => {
+                notes.push(format!(
+                    "{acls} not restored: this cluster has no authorizer, so everybody may use the topics"
+                ));
+                break;
+            }
             Err(ClientError::Refused { code, .. })
-                if code == Some(ErrorCode::InvalidRequest.code()) =>
+                if code == Some(ErrorCode::InvalidRequest.code())
+                    && let Some(note) = some.first().and_then(left_out) =>
             {
                 notes.push(note);
             }
             Err(other) => return Err(other.into()),
-            Ok(_) => {}
-        }
-    }
-    // Those that deny come first.
-    for some in effective.chunks(ACLS_AT_ONCE) {
-        if !cluster.create_acls(some)? {
-            notes.push(format!(
-                "{acls} not restored: this cluster has no authorizer, so everybody may use the topics"
-            ));
-            break;
         }
     }
     Ok(notes)

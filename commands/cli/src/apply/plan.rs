@@ -374,9 +374,9 @@ impl Planner<'_> {
             let before = deleted.len();
             deleted.retain(|it| it.principal != *principal || it.permission != "allow");
             if is_deleting && deleted.len() < before {
-                let name = plain(principal.strip_prefix("User:").unwrap_or(principal));
+                let name = plain(principal).replacen("User:", "user ", 1);
                 self.plan.notes.push(format!(
-                    "your user {name} keeps the permissions that the files lack ({}), so that you are not locked out. Remove them with: acl delete",
+                    "your {name} keeps the permissions that the files lack ({}), so that you are not locked out. Remove them with: acl delete",
                     count(before - deleted.len(), "ACL")
                 ));
             }

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_controller::{RequestError, TopicImage};
-use chronik_messages::Permissions;
 use chronik_messages::error_code::refusal;
+use chronik_messages::{LogLevel, Loggers, Permissions};
 use chronik_model::rights::Operation::{self, Alter, AlterConfigs, Create, CreateTokens, Delete};
 use chronik_model::rights::ResourceType;
 use chronik_model::{ErrorCode, IntoBTree};
 use chronik_protocol::{ApiKey, TopicRef};
-use chronik_security::audit::{AuditEvent, AuditKind};
+use chronik_security::audit::{AuditEvent, AuditKind, Firsts};
 use chronik_security::authorizer::{Decision, Resource};
 
 use super::Context;
@@ -35,7 +35,11 @@ pub struct AuditEvents {
 
 /// Gathers the events of a step. Handlers only read their context, so this is a cell.
 #[derive(Debug, Default)]
-pub(crate) struct Audit(RefCell<Option<Box<AuditEvents>>>);
+pub(crate) struct Audit {
+    events: RefCell<Option<Box<AuditEvents>>>,
+    /// Set while the audit log is at the level that has the first reads and writes.
+    firsts: Option<RefCell<Firsts>>,
+}
 
 /// Where the decisions about one request are noted.
 #[derive(Debug, Clone, Copy, Default)]
@@ -52,7 +56,12 @@ impl Audit {
     }
 
     pub(crate) fn take(&mut self) -> Option<Box<AuditEvents>> {
-        self.0.get_mut().take()
+        self.events.get_mut().take()
+    }
+
+    /// Follows the level of the audit log. Every read and write is the first again.
+    pub(crate) fn follow(&mut self, loggers: &Loggers) {
+        self.firsts = (loggers.audit() >= LogLevel::Debug).then(RefCell::default);
     }
 }
 
@@ -60,10 +69,6 @@ impl<'a> Context<'a> {
     /// Whether the client may do this. The audit log gets a refusal, and an allowed change.
     pub(crate) fn allows(&self, operation: Operation, resource: Resource<'_>) -> bool {
         let Some(decision) = self.decide(operation, resource) else {
-            // A deleted topic has its own event, and Kafka Streams deletes records all the time.
-            if operation == Delete && resource.kind == ResourceType::Group {
-                self.audit(AuditKind::Allowed, || (subject(operation, resource), None));
-            }
             return true;
         };
         self.audit_decision(operation, resource, decision);
@@ -132,16 +137,24 @@ impl<'a> Context<'a> {
         Permissions::of(self.view, self.client)
     }
 
+    /// Tells the audit log of a change that was made, with its object and the new value.
+    pub(crate) fn audit_change(&self, deed: &'static str, object: &str, value: Option<&str>) {
+        self.audit(AuditKind::Changed(deed), value, || {
+            (object.to_owned(), None)
+        });
+    }
+
     /// Puts an event into the audit log. `describe` gives its subject and its rule.
-    pub(crate) fn audit(
+    fn audit(
         &self,
         kind: AuditKind,
+        value: Option<&str>,
         describe: impl FnOnce() -> (String, Option<String>),
     ) {
         let Some(audit) = self.trail.audit else {
             return;
         };
-        let mut gathered = audit.0.borrow_mut();
+        let mut gathered = audit.events.borrow_mut();
         let gathered = gathered.get_or_insert_default();
         if kind == AuditKind::Refused {
             if gathered.refusals == MAX_REFUSALS {
@@ -157,6 +170,7 @@ impl<'a> Context<'a> {
             host: AuditEvent::short(&self.client.host),
             api: self.trail.api.map(ApiKey::name),
             what: AuditEvent::short(&what),
+            value: value.map(AuditEvent::short),
             rule: rule.as_deref().map(AuditEvent::short),
         });
     }
@@ -181,11 +195,34 @@ impl<'a> Context<'a> {
         let kind = match decision.is_allowed() {
             false => AuditKind::Refused,
             true if is_change => AuditKind::Allowed,
-            true => return,
+            true => match self.trail.audit.and_then(|it| it.firsts.as_ref()) {
+                Some(firsts) if let Some(kind) = self.first(firsts, operation, resource) => kind,
+                Some(_) | None => return,
+            },
         };
-        self.audit(kind, || {
+        self.audit(kind, None, || {
             (subject(operation, resource), Some(decision.to_string()))
         });
+    }
+
+    /// The event, if this is the user's first read or write of a topic's records from its address.
+    #[cold]
+    fn first(
+        &self,
+        firsts: &RefCell<Firsts>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Option<AuditKind> {
+        let deed = match (operation, self.trail.api?) {
+            (Operation::Write, ApiKey::Produce) => "first write",
+            (Operation::Read, ApiKey::Fetch | ApiKey::ShareFetch) => "first read",
+            _ => return None,
+        };
+        let (user, host) = (&self.client.principal, &self.client.host);
+        let is_first = resource.kind == ResourceType::Topic
+            && !user.is_of_node()
+            && (firsts.borrow_mut()).admit((deed, &user.name, host, resource.name));
+        is_first.then_some(AuditKind::First(deed))
     }
 }
 

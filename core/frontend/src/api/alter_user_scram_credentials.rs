@@ -20,8 +20,7 @@ use chronik_protocol::messages::alter_user_scram_credentials_response::AlterUser
 use chronik_protocol::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, SCRAM_KEYS_TAG, StrBytes,
 };
-use chronik_security::audit::AuditKind;
-use chronik_security::sasl::{ITERATIONS, Mechanism, ScramCredential, ScramHash, Secret};
+use chronik_security::sasl::{ITERATIONS, ScramCredential, ScramHash, Secret};
 
 use super::support::{Decided, ReplyTo, decode, partition_results, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
@@ -30,7 +29,7 @@ use super::{Context, HandlerError, Outcome, Request};
 const MAX_SALT_BYTES: usize = 1024;
 
 pub(super) fn handle(
-    context: &Context<'_>,
+    _context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: AlterUserScramCredentialsRequest = decode(request)?;
@@ -61,10 +60,7 @@ pub(super) fn handle(
             Err(error) => results.push(result(name.clone(), &Err(error))),
         }
     }
-    let asked = changes.iter();
-    let asked = asked.map(|it| (it.name.clone(), it.hash, it.credential.is_some()));
-    let asked: Vec<_> = asked.collect();
-    context.audit(AuditKind::Allowed, || (describe(&asked), None));
+    let asked = Vec::from_iter(changes.iter().map(|it| it.name.clone()));
     Ok(Outcome::Random(Box::new(move |random| {
         Outcome::Controller(
             ControllerRequest::Login(LoginRequest::AlterUsers(changes, Secret::new(random))),
@@ -72,7 +68,7 @@ pub(super) fn handle(
                 let decided = partition_results(reply, asked.len())?;
                 let decided = decided.unwrap_or_else(|error| vec![Err(error); asked.len()]);
                 let users = asked.into_iter().zip(decided);
-                results.extend(users.map(|((name, ..), decided)| result(text(name), &decided)));
+                results.extend(users.map(|(name, decided)| result(text(name), &decided)));
                 reply_to.encode(&AlterUserScramCredentialsResponse::default().with_results(results))
             }),
         )
@@ -140,14 +136,6 @@ fn imported(hash: ScramHash, salt: &[u8], field: &[u8]) -> Result<ScramCredentia
         stored_key: Secret::new(stored_key),
         server_key: Secret::new(server_key),
     })
-}
-
-fn describe(asked: &[(String, ScramHash, bool)]) -> String {
-    let lines = asked.iter().map(|(name, hash, is_set)| {
-        let verb = if *is_set { "set" } else { "remove" };
-        format!("{verb} {} of User:{name}", Mechanism::Scram(*hash))
-    });
-    lines.collect::<Vec<_>>().join(", ")
 }
 
 fn result(user: StrBytes, decided: &Decided) -> AlterUserScramCredentialsResult {

@@ -16,6 +16,7 @@ use chronik_protocol::messages::{
     list_partition_reassignments_response as listed_moves,
 };
 use chronik_protocol::own::clients::{ClientsResponse, Field};
+use chronik_protocol::own::traffic::TrafficResponse;
 use chronik_security::authorizer::Resource;
 
 use super::access::{NOT_ALLOWED, not_allowed};
@@ -99,6 +100,7 @@ fn refuse(request: &Request<'_>) -> Result<Bytes, HandlerError> {
         | ApiKey::ReadShareGroupStateSummary => super::share_group_state::refuse(request, REFUSED),
         ApiKey::Turn => turn::answer(reply, Err(error)),
         ApiKey::Clients => reply.frame(&ClientsResponse::Err(REFUSED).encode()),
+        ApiKey::Traffic => reply.frame(&TrafficResponse::Err(REFUSED).encode()),
         ApiKey::ListConfigResources => {
             reply.encode(&wire::ListConfigResourcesResponse::default().with_error_code(CODE))
         }

@@ -17,6 +17,7 @@ use chronik_messages::{LogLevel, LoggerChange, ROOT_LOGGER};
 use chronik_model::rights::Operation;
 use chronik_model::{ErrorCode, IntoBTree, NodeId, Principal, TopicName};
 use chronik_protocol::messages::StrBytes;
+use chronik_security::audit::LEVEL_SET;
 use chronik_security::authorizer::Resource;
 
 use super::access::not_allowed;
@@ -190,6 +191,14 @@ pub(super) fn alter(
     );
     if levels.is_empty() || mode.validate_only {
         return outcome;
+    }
+    with_levels(context, levels, outcome)
+}
+
+fn with_levels(context: &Context<'_>, levels: Vec<LoggerChange>, outcome: Outcome) -> Outcome {
+    for LoggerChange { logger, level } in &levels {
+        let level = level.map_or("the default", LogLevel::name);
+        context.audit_change(LEVEL_SET, logger, Some(level));
     }
     Outcome::Loggers(levels, Box::new(outcome))
 }

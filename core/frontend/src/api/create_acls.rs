@@ -1,7 +1,8 @@
 //! CreateAcls (API 30), v1 to v3 (KIP-140): adds rules.
 //!
 //! - Each rule is checked on its own. The valid ones are added together. To add one that is there is no error.
-//! - Unlike in Kafka, a denial that would have no effect is INVALID_REQUEST.
+//! - Unlike in Kafka, a rule that no request can match is INVALID_REQUEST.
+//! - A rule for a group is UNSUPPORTED_VERSION while there may be nodes that would ignore it.
 //! - The answer leaves when this node obeys the new rules.
 //! - Without an authorizer every rule is SECURITY_DISABLED.
 //! - v1 has pattern types (KIP-290), v2 is flexible, v3 has users as resources.
@@ -9,13 +10,12 @@
 use bytes::Bytes;
 use chronik_controller::{AlterAcls, ControllerReply, ControllerRequest, RequestError};
 use chronik_messages::error_code::{of_undecided, refusal};
-use chronik_model::ErrorCode;
 use chronik_model::rights::AddressRange;
+use chronik_model::{ErrorCode, Form};
 use chronik_protocol::messages::create_acls_request::AclCreation;
 use chronik_protocol::messages::create_acls_response::AclCreationResult;
 use chronik_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use chronik_security::acl::{Acl, AclFields, InvalidAcl};
-use chronik_security::audit::AuditKind;
 
 use super::support::{Decided, NO_AUTHORIZER, ReplyTo, decode, verdict};
 use super::{Context, HandlerError, Outcome, Request};
@@ -33,18 +33,23 @@ pub(super) fn handle(
     let checked = body.creations.iter().map(|creation| {
         check_host(&creation.host)?;
         let acl = Acl::new(fields(creation)).map_err(invalid)?;
-        if let Some(how) = acl.fields().void_denial()
+        if let Some(why) = acl.fields().never_matches(authorizer.has_groups())
             && !authorizer.allows_without_acl()
         {
-            let why = format!("this ACL would deny nothing: {how}");
-            return Err(refusal(ErrorCode::InvalidRequest, why));
+            return Err(refusal(
+                ErrorCode::InvalidRequest,
+                format!("this ACL {why}"),
+            ));
+        }
+        if acl.is_of_group() && authorizer.has_groups() {
+            groups_hold(context).map_err(|why| refusal(ErrorCode::UnsupportedVersion, why))?;
         }
         valid.push(acl);
         Ok(())
     });
     let checked: Vec<Decided> = checked.collect();
-    let finish = move |context: &Context<'_>, reply| {
-        let decided = changed(context, AuditKind::AclCreated, reply)?.map(drop);
+    let finish = move |_: &Context<'_>, reply| {
+        let decided = changed(reply)?.map(drop);
         let results = checked.into_iter();
         respond(
             reply_to,
@@ -62,10 +67,8 @@ pub(super) fn refuse(request: &Request<'_>, error: &RequestError) -> Result<Byte
     respond(ReplyTo::new(request), results)
 }
 
-/// The lists of the controller's reply, which the audit log gets too. The inner error says why it decided nothing.
+/// The lists of the controller's reply. The inner error says why it decided nothing.
 pub(super) fn changed(
-    context: &Context<'_>,
-    kind: AuditKind,
     reply: ControllerReply,
 ) -> Result<Result<Vec<Vec<Acl>>, RequestError>, HandlerError> {
     let ControllerReply::Acls(lists) = reply else {
@@ -73,10 +76,16 @@ pub(super) fn changed(
             .map(Err)
             .ok_or(HandlerError::UnexpectedAnswer);
     };
-    for acl in lists.iter().flatten() {
-        context.audit(kind, || (acl.to_string(), None));
-    }
     Ok(Ok(lists))
+}
+
+/// Whether every node reads the groups of tokens.
+///
+/// # Errors
+/// What the operator has to do first.
+pub(super) fn groups_hold(context: &Context<'_>) -> Result<(), String> {
+    let needed = Form::Field("token groups").level();
+    (context.view.image.level()).allows("an ACL for a group", needed)
 }
 
 pub(super) fn no_authorizer() -> RequestError {

@@ -11,7 +11,6 @@ use chronik_model::rights::Operation::CreateTokens;
 use chronik_model::rights::ResourceType;
 use chronik_model::{ErrorCode, Principal, TopicId};
 use chronik_protocol::messages::{CreateDelegationTokenRequest, CreateDelegationTokenResponse};
-use chronik_security::audit::AuditKind;
 use chronik_security::authorizer::Resource;
 use chronik_security::sasl::{ScramHash, TokenKey};
 
@@ -105,10 +104,8 @@ fn create(
             if !code.is_none() {
                 return reply_to.encode(&refused.with_error_code(code.code()));
             }
-            context.audit(AuditKind::Allowed, || {
-                let (id, owner) = (&token.id, &token.owner);
-                (format!("DelegationToken:{id} is created for {owner}"), None)
-            });
+            let owner = format!("owner {}", token.owner);
+            context.audit_change("delegation token created", &token.id, Some(&owner));
             let created = refused
                 .with_issue_timestamp_ms(token.issued_ms)
                 .with_expiry_timestamp_ms(token.expiry_ms)

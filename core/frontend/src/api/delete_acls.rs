@@ -12,7 +12,6 @@ use chronik_protocol::messages::delete_acls_response::{
 };
 use chronik_protocol::messages::{DeleteAclsRequest, DeleteAclsResponse};
 use chronik_security::acl::{Acl, AclFields, AclFilter};
-use chronik_security::audit::AuditKind;
 
 use super::create_acls::{changed, invalid, no_authorizer};
 use super::support::{Decided, ReplyTo, decode, text, verdict};
@@ -33,8 +32,8 @@ pub(super) fn handle(
         Ok(())
     });
     let checked: Vec<Decided> = checked.collect();
-    let finish = move |context: &Context<'_>, reply| {
-        let mut lists = changed(context, AuditKind::AclDeleted, reply)?.map(Vec::into_iter);
+    let finish = move |_: &Context<'_>, reply| {
+        let mut lists = changed(reply)?.map(Vec::into_iter);
         let results = checked.into_iter().map(|checked| {
             checked?;
             let lists = lists.as_mut().map_err(|error| error.clone())?;

@@ -33,6 +33,7 @@ use chronik_protocol::messages::describe_configs_response::{
     DescribeConfigsResourceResult, DescribeConfigsResult, DescribeConfigsSynonym,
 };
 use chronik_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
+use chronik_security::groups::GROUP_PREFIX;
 use chronik_status::config::{Answer, CONFIG_TAG, MAX_QUESTIONS, Question, Resource};
 
 use self::dry_run::Pending;
@@ -149,11 +150,12 @@ fn counts(context: &Context<'_>, resource: &ConfigResource) -> Answer {
 }
 
 fn principal(context: &Context<'_>) -> Answer {
-    let principal = context.client.subject().principal;
+    let who = context.client.subject();
     let authorizer = context.view.authorizer.as_deref();
     Answer::Principal {
-        name: principal.to_string(),
-        is_super_user: authorizer.is_none_or(|it| it.is_super_user(principal)),
+        name: who.principal.to_string(),
+        is_super_user: authorizer.is_none_or(|it| it.is_super(who)),
+        groups: Vec::from_iter((who.groups.names().iter()).map(|it| format!("{GROUP_PREFIX}{it}"))),
     }
 }
 

@@ -6,7 +6,6 @@ use chronik_messages::{ClusterView, Login};
 use chronik_model::config::broker_key;
 use chronik_model::{ErrorCode, Principal};
 use chronik_protocol::messages::StrBytes;
-use chronik_security::audit::AuditKind;
 use chronik_security::sasl::{Fingerprint, TokenKey};
 
 use super::support::partition_results;
@@ -73,9 +72,8 @@ pub(super) fn change(
             let token = context.view.image.logins().token_of(fingerprint);
             let latest = token.map_or(i64::MAX, |token| token.max_ms);
             let expiry_ms = expiry_ms.unwrap_or(now_ms).min(latest);
-            context.audit(AuditKind::Allowed, || {
-                (format!("DelegationToken:{id} expires at {expiry_ms}"), None)
-            });
+            let expiry = format!("expires at {expiry_ms}");
+            context.audit_change("delegation token changed", &id, Some(&expiry));
             respond(code, expiry_ms)
         }),
     ))

@@ -133,6 +133,7 @@ impl Frontend {
         }
         let shard_count = self.env.config.shard_count;
         let connection = self.connections.of_request(id);
+        connection.traffic.exempt();
         let session = connection.follower.get_or_insert_default();
         if !by_id || fetch.max_wait_ms <= 0 || fetch.session_epoch == FINAL {
             let opened = Opened {

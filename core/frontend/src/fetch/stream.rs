@@ -54,6 +54,7 @@ impl Frontend {
         let shards = (0..self.env.config.shard_count).map(ShardId);
         let connection = self.connections.of_request(id);
         connection.is_of_node = true;
+        connection.traffic.exempt();
         let session = connection.follower.get_or_insert_default();
         if session.reports == 0 {
             session.shards.extend(shards.clone());

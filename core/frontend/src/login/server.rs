@@ -11,6 +11,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chronik_model::{ErrorCode, Mono, Now, mutant};
 use chronik_protocol::{ApiKey, Reader, RequestHeader};
+use chronik_security::groups::Groups;
 use chronik_security::sasl::{
     Accounts, Admitted, Checks, Entropy, KeySet, Mechanism, ServerLogin, Step, TokenKey,
 };
@@ -52,7 +53,7 @@ pub enum Verdict {
     Ignore,
     /// Answer with this frame.
     Reply(Bytes),
-    /// The same, and the connection is this client's from now on. A repeated login gets [`Verdict::Reply`].
+    /// The same, and the connection is this client's from now on. A repeated login can change only its groups.
     Admit(Bytes, Admitted),
     /// Wait for [`LoginRules::failure_delay_ms`], answer if there is an answer, and close.
     Refuse(Option<Bytes>),
@@ -284,10 +285,14 @@ impl LoginServer {
         let of_listener = self.rules.mechanisms.get(&mechanism).copied().flatten();
         let lifetime_ms = of_token.into_iter().chain(of_listener).min();
         let reply = answer(to, last, lifetime_ms.unwrap_or(0));
-        let report = self.report(Ok(admitted.principal.clone()));
-        let (verdict, gap_ms) = match before {
-            None => (Verdict::Admit(reply, admitted.clone()), 0),
-            Some(_) => (Verdict::Reply(reply), lifetime_ms.unwrap_or(0) / 2),
+        let report = LoginReport {
+            groups: admitted.groups.clone(),
+            ..self.report(Ok(admitted.principal.clone()))
+        };
+        let gap_ms = before.and(lifetime_ms).unwrap_or(0) / 2;
+        let verdict = match before.is_some_and(|it| it.groups == admitted.groups) {
+            true => Verdict::Reply(reply),
+            false => Verdict::Admit(reply, admitted.clone()),
         };
         let token = if let State::Proving(proving) = &self.state
             && admitted.is_token
@@ -322,6 +327,7 @@ impl LoginServer {
         LoginReport {
             mechanism,
             user: user.map(str::to_owned),
+            groups: Groups::None,
             is_repeated: session.is_some(),
             outcome,
         }

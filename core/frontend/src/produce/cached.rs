@@ -71,7 +71,7 @@ impl Frontend {
     fn is_cached_writer(&self, id: ConnectionId) -> bool {
         let client = self.connections.client(id);
         let writer = self.cached.as_ref().and_then(|it| it.writer.as_ref());
-        writer.is_some_and(|it| it.principal == client.principal && it.host == client.host)
+        writer.is_some_and(|it| it.subject() == client.subject())
     }
 
     /// Remembers what surrounds the only batch of a request, if it was taken.

@@ -53,6 +53,8 @@ impl Form<'_> {
             Self::Field("offset gap" | "share states") => FOUR,
             Self::Field("share extension") | Self::Tag(78, 10_001) | Self::Tag(85, 10_003) => FOUR,
             Self::Request(10_018, 0) => FOUR,
+            Self::Request(10_019, 0) | Self::Field("token groups") => FOUR,
+            Self::Key("chronik.oauthbearer.groups.claim.name") => FOUR,
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
             Self::Record(24, 1) | Self::Field("unreached") => FOUR,
             Self::Key("chronik.clock.confirmed.ms" | "chronik.unset.defaults") => FOUR,
@@ -150,6 +152,7 @@ mod tests {
         "replica limit",
         "share extension",
         "share states",
+        "token groups",
         "transaction pause",
         "unreached",
     ];

@@ -3,11 +3,12 @@
 use core::net::IpAddr;
 use std::sync::Arc;
 
-use chronik_model::Principal;
 use chronik_model::rights::{AddressRange, ResourceType};
 use imbl::OrdMap;
 
 use super::{Acl, AclFilter, Pattern, RESOURCE_TYPES, WILDCARD};
+use crate::authorizer::Subject;
+use crate::groups::Groups;
 
 /// All ACLs of a cluster, by resource and principal. A clone shares its structure.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -15,9 +16,15 @@ pub struct Acls(OrdMap<(ResourceType, Pattern), ByName>);
 
 type ByName = OrdMap<Arc<str>, OfResource>;
 
-/// The ACLs of one resource pattern, by the name of their principal. Each list is sorted, and none is empty.
+/// The ACLs of one resource pattern. Those of groups are apart, so that a client's groups cost nothing where there are none.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct OfResource(OrdMap<Arc<str>, Vec<Arc<Entry>>>);
+pub(crate) struct OfResource {
+    users: ByPrincipal,
+    groups: ByPrincipal,
+}
+
+/// By the name of the principal. Each list is sorted, and none is empty.
+type ByPrincipal = OrdMap<Arc<str>, Vec<Arc<Entry>>>;
 
 #[derive(Debug, PartialEq, Eq)]
 struct Entry {
@@ -46,7 +53,7 @@ impl Acls {
     #[must_use]
     pub fn contains(&self, acl: &Acl) -> bool {
         let named = self.named(acl.resource, acl.pattern, &acl.name);
-        let list = named.and_then(|named| named.0.get(acl.principal().1));
+        let list = named.and_then(|named| named.like(acl).get(acl.principal().1));
         list.is_some_and(|list| place(list, acl).is_ok())
     }
 
@@ -54,7 +61,10 @@ impl Acls {
     pub fn insert(&mut self, acl: &Acl) {
         let names = self.0.entry((acl.resource, acl.pattern)).or_default();
         let named = names.entry(acl.name.as_str().into()).or_default();
-        let list = named.0.entry(acl.principal().1.into()).or_default();
+        let list = named
+            .like_mut(acl)
+            .entry(acl.principal().1.into())
+            .or_default();
         if let Err(free) = place(list, acl) {
             let host = match acl.host.parse::<IpAddr>() {
                 Ok(address) => address.to_canonical().to_string(),
@@ -70,13 +80,13 @@ impl Acls {
         let (kind, principal) = ((acl.resource, acl.pattern), acl.principal().1);
         let names = self.0.get_mut(&kind)?;
         let named = names.get_mut(acl.name.as_str())?;
-        let list = named.0.get_mut(principal)?;
+        let list = named.like_mut(acl).get_mut(principal)?;
         list.remove(place(list, acl).ok()?);
         // A resource that stays without ACLs would not count as one without any.
         if list.is_empty() {
-            named.0.remove(principal);
+            named.like_mut(acl).remove(principal);
         }
-        if named.0.is_empty() {
+        if named.users.is_empty() && named.groups.is_empty() {
             names.remove(acl.name.as_str());
         }
         if names.is_empty() {
@@ -156,32 +166,59 @@ impl Acls {
 }
 
 impl OfResource {
-    /// Those that apply to a principal at a host.
-    pub(crate) fn applying<'a>(
-        &'a self,
-        principal: &Principal,
-        host: &str,
-    ) -> impl Iterator<Item = &'a Acl> {
-        let principals = [(&*principal.kind, &*principal.name), ("User", WILDCARD)];
-        principals.into_iter().flat_map(move |(kind, name)| {
-            let entries = self.0.get(name).into_iter().flatten();
-            let acls = entries
-                .filter(move |entry| entry.has_host(host))
-                .map(|entry| &entry.acl);
-            acls.filter(move |acl| acl.principal().0 == kind)
+    /// Those that apply to somebody.
+    pub(crate) fn applying<'a>(&'a self, who: Subject<'_>) -> impl Iterator<Item = &'a Acl> {
+        let principals = [
+            (&*who.principal.kind, &*who.principal.name),
+            ("User", WILDCARD),
+        ];
+        let own = principals.into_iter().flat_map(move |(kind, name)| {
+            let entries = self.users.get(name).into_iter().flatten();
+            entries.filter(move |entry| entry.acl.principal().0 == kind)
+        });
+        // An iterator of the map is too large to make for every decision.
+        let has_any = !self.groups.is_empty() && *who.groups != Groups::None;
+        let of_groups = has_any.then(|| self.of_groups(who.groups));
+        let all = own.chain(of_groups.into_iter().flatten());
+        all.filter(move |it| it.has_host(who.host))
+            .map(|it| &it.acl)
+    }
+
+    /// Each one, with its host or the first address of its range.
+    pub(crate) fn subjects(&self) -> impl Iterator<Item = (&Acl, &str)> {
+        self.entries().map(|entry| {
+            let host = entry.host.split_once('/').map_or(&*entry.host, |it| it.0);
+            (&entry.acl, host)
         })
     }
 
-    /// The type and the name of each one's principal, and its host, or the first address of its range.
-    pub(crate) fn subjects(&self) -> impl Iterator<Item = ((&str, &str), &str)> {
-        self.0.values().flatten().map(|entry| {
-            let host = entry.host.split_once('/').map_or(&*entry.host, |it| it.0);
-            (entry.acl.principal(), host)
-        })
+    fn of_groups(&self, groups: &Groups) -> Vec<&Arc<Entry>> {
+        let is_unknown = *groups == Groups::Unknown;
+        let named = (self.groups.iter()).filter(|(name, _)| is_unknown || groups.contains(name));
+        let entries = named.flat_map(|(_, entries)| entries);
+        Vec::from_iter(entries.filter(|it| !(is_unknown && it.acl.is_allow())))
     }
 
     fn all(&self) -> impl Iterator<Item = &Acl> {
-        self.0.values().flatten().map(|entry| &entry.acl)
+        self.entries().map(|entry| &entry.acl)
+    }
+
+    fn entries(&self) -> impl Iterator<Item = &Arc<Entry>> {
+        self.users.values().chain(self.groups.values()).flatten()
+    }
+
+    fn like(&self, acl: &Acl) -> &ByPrincipal {
+        match acl.is_of_group() {
+            true => &self.groups,
+            false => &self.users,
+        }
+    }
+
+    fn like_mut(&mut self, acl: &Acl) -> &mut ByPrincipal {
+        match acl.is_of_group() {
+            true => &mut self.groups,
+            false => &mut self.users,
+        }
     }
 }
 

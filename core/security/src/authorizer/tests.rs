@@ -47,13 +47,52 @@ static ANN: Principal = Principal {
 
 fn ann(host: &str) -> Subject<'_> {
     let principal = &ANN;
-    Subject { principal, host }
+    let groups = &Groups::None;
+    Subject {
+        principal,
+        groups,
+        host,
+    }
 }
 
 fn may(authorizer: &Authorizer, acls: &Acls, operation: Operation) -> bool {
     let orders = Resource::topic("orders");
     let decision = authorizer.decide(acls, ann("::1"), operation, orders);
     decision.is_allowed()
+}
+
+#[test]
+fn acls_and_super_users_apply_by_group() {
+    let check = |lines: &[&str], groups: &Groups, expected| {
+        let (acls, who) = (
+            acls(lines),
+            Subject {
+                groups,
+                ..ann("::1")
+            },
+        );
+        let (authorizer, orders) = (authorizer("Group:root", false), Resource::topic("orders"));
+        let found = authorizer.decide(&acls, who, Read, orders).is_allowed();
+        assert_eq!(found, expected, "{lines:?} {groups}");
+        let some = authorizer.allows_some(&acls, who, Read, ResourceType::Topic);
+        assert_eq!(some, expected, "{lines:?} {groups}");
+    };
+    let (own, allow, deny) = (
+        "allow User:ann * All *",
+        "allow Group:a * All *",
+        "deny Group:b * All *",
+    );
+    check(&[allow], &Groups::of(["c", "a"]), true);
+    check(&[allow], &Groups::of(["b"]), false);
+    check(&["allow User:a * All *"], &Groups::of(["a"]), false);
+    check(&["allow Group:a ::2 All *"], &Groups::of(["a"]), false);
+    check(&[allow, deny], &Groups::of(["a", "b"]), false);
+    check(&[own, deny], &Groups::of(["b"]), false);
+    check(&[own, deny], &Groups::None, true);
+    check(&[own, deny], &Groups::Unknown, false);
+    check(&[own, allow], &Groups::Unknown, true);
+    check(&[allow], &Groups::Unknown, false);
+    check(&[deny], &Groups::of(["b", "root"]), true);
 }
 
 #[test]
@@ -199,6 +238,13 @@ fn the_writers_of_a_topic_may_describe_another_only_if_each_may_from_everywhere(
         ),
         (&["allow User:ann * Read other"], true, false),
         (&[], true, true),
+        (&["allow Group:a * Write t"], false, false),
+        (&["allow Group:a * All *"], false, true),
+        (
+            &["allow Group:a * All *", "deny Group:b * All other"],
+            false,
+            false,
+        ),
     ] {
         let authorizer = authorizer("", allows_everyone);
         let found = authorizer.writers_may_describe(&acls(lines), "t", "other");

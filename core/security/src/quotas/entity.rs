@@ -1,8 +1,10 @@
 //! Whom a quota is for, and the filters that find entities.
 
 use core::net::IpAddr;
+use std::fmt;
 
 use super::{Invalid, Key};
+use crate::groups::GROUP_PREFIX;
 
 /// What a part of an entity names. The numbers are stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -151,10 +153,42 @@ impl Entity {
         all.filter_map(|entity_type| Some((entity_type, self.name(entity_type)?)))
     }
 
+    /// If its name is meant as a pattern or a principal, so that no client has it: how to correct that.
+    #[must_use]
+    pub fn never_matches(&self) -> Option<&'static str> {
+        let name = |entity_type| {
+            self.name(entity_type)
+                .and_then(Name::as_str)
+                .unwrap_or_default()
+        };
+        let user = name(EntityType::User);
+        if user.ends_with('*') || name(EntityType::ClientId).ends_with('*') {
+            Some("* is no wildcard here: name one user or client id, or set the default for all")
+        } else if user.starts_with("User:") || user.starts_with(GROUP_PREFIX) {
+            Some("a quota is for one user, without User: before its name, and not for a group")
+        } else {
+            None
+        }
+    }
+
     /// Whether it can have a quota with this key.
     #[must_use]
     pub fn takes(&self, key: Key) -> bool {
         self.name(EntityType::Ip).is_some() == (key == Key::ConnectionCreationRate)
+    }
+}
+
+/// As `user=ann,client-id=<default>`.
+impl fmt::Display for Entity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let part = |(entity_type, name): (EntityType, &Name)| {
+            format!(
+                "{}={}",
+                entity_type.name(),
+                name.as_str().unwrap_or("<default>")
+            )
+        };
+        f.write_str(&Vec::from_iter(self.parts().map(part)).join(","))
     }
 }
 

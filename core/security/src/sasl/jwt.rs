@@ -7,6 +7,7 @@ use serde_json::{Map, Value};
 
 use super::KeySet;
 use super::jwks::decode;
+use crate::groups::Groups;
 
 /// The header is parsed before anything is known of the sender. The claims are parsed once the signature is right.
 const MAX_HEADER_BYTES: usize = 8 << 10;
@@ -22,6 +23,8 @@ pub struct JwtRules {
     pub audiences: Vec<String>,
     /// The claim with the user's name.
     pub subject_claim: String,
+    /// The claim with the user's groups.
+    pub groups_claim: String,
     /// How far the clocks of issuer and server may differ, in milliseconds.
     pub skew_ms: i64,
 }
@@ -62,7 +65,7 @@ pub enum JwtError {
 }
 
 impl JwtRules {
-    /// The user of a token, and the end of the session in milliseconds since the epoch.
+    /// The user of a token, its groups, and the end of the session in milliseconds since the epoch.
     ///
     /// # Errors
     /// The first rule that the token breaks.
@@ -71,7 +74,7 @@ impl JwtRules {
         token: &str,
         keys: &KeySet,
         now_ms: i64,
-    ) -> Result<(String, i64), JwtError> {
+    ) -> Result<(String, Groups, i64), JwtError> {
         let claims = signed_claims(token, keys)?;
         let text = |name: &str| claims.get(name).and_then(Value::as_str);
         if self.issuer.is_some() && text("iss") != self.issuer.as_deref() {
@@ -101,7 +104,31 @@ impl JwtRules {
         let subject = subject.filter(|it| !it.is_empty());
         // A token that only the skew lets in has the rest of the skew.
         let until_ms = if expiry > now_ms { expiry } else { latest };
-        Ok((subject.ok_or(JwtError::Subject)?.to_owned(), until_ms))
+        let subject = subject.ok_or(JwtError::Subject)?.to_owned();
+        Ok((subject, self.groups(&claims), until_ms))
+    }
+
+    /// A claim's own name may have dots, so the whole name is tried before the path.
+    fn groups(&self, claims: &Map<String, Value>) -> Groups {
+        let name = self.groups_claim.as_str();
+        let nested = || {
+            let (first, rest) = name.split_once('.')?;
+            rest.split('.').try_fold(claims.get(first)?, Value::get)
+        };
+        // Entra ID leaves out a long list, and says so in one of these ways.
+        let is_left_out = || {
+            (claims.get("_claim_names")).is_some_and(|it| it.get(name).is_some())
+                || (name == "groups" && claims.contains_key("hasgroups"))
+        };
+        match claims.get(name).or_else(nested) {
+            None | Some(Value::Null) if is_left_out() => Groups::Unknown,
+            None | Some(Value::Null) => Groups::None,
+            Some(Value::String(one)) => Groups::of([one.as_str()]),
+            Some(Value::Array(all)) if all.iter().all(Value::is_string) => {
+                Groups::of(all.iter().filter_map(Value::as_str))
+            }
+            Some(_) => Groups::Unknown,
+        }
     }
 
     fn is_audience(&self, claim: Option<&Value>) -> bool {

@@ -7,6 +7,7 @@ use super::{
     Entropy, Fingerprint, JwtRules, KeySet, Mechanism, PlainUsers, Refusal, ScramCredential,
     ScramHash, TokenKey, oauth, plain,
 };
+use crate::groups::Groups;
 
 /// Most characters of a claimed name that are kept for the log.
 const MAX_CLAIMED_CHARS: usize = 128;
@@ -61,6 +62,8 @@ pub struct TokenAccount<'a> {
 pub struct Admitted {
     /// The user, or the owner of the delegation token.
     pub principal: Principal,
+    /// Its groups.
+    pub groups: Groups,
     /// Whether it was a delegation token.
     pub is_token: bool,
     /// When its token ends, in milliseconds since the epoch. Passwords do not end.
@@ -139,7 +142,7 @@ impl ServerLogin {
                 let message = plain::Message::parse(message?)?;
                 self.claim(message.user);
                 checks.plain.check(&message)?;
-                Ok(done(message.user, None))
+                Ok(done(message.user, Groups::None, None))
             }
             (State::Start, Mechanism::Scram(hash)) => {
                 let first = First::parse(message?)?;
@@ -156,12 +159,12 @@ impl ServerLogin {
     fn bearer(&mut self, message: &str, checks: &Checks<'_>) -> Result<Step, Refusal> {
         let (identity, token) = oauth::parse(message)?;
         match checks.jwt.check(token, checks.keys, checks.now_ms) {
-            Ok((name, until_ms)) => {
+            Ok((name, groups, until_ms)) => {
                 self.claim(&name);
                 if identity.is_some_and(|identity| identity != name) {
                     return Err(Refusal::OtherIdentity);
                 }
-                Ok(done(&name, Some(until_ms)))
+                Ok(done(&name, groups, Some(until_ms)))
             }
             Err(error) => {
                 let refusal = Refusal::Jwt(error);
@@ -176,9 +179,10 @@ impl ServerLogin {
     }
 }
 
-fn done(name: &str, until_ms: Option<i64>) -> Step {
+fn done(name: &str, groups: Groups, until_ms: Option<i64>) -> Step {
     let admitted = Admitted {
         principal: Principal::user(name),
+        groups,
         is_token: false,
         until_ms,
     };

@@ -66,6 +66,7 @@ impl Server {
                 issuer: Some("issuer".to_owned()),
                 audiences: vec!["kafka".to_owned()],
                 subject_claim: "sub".to_owned(),
+                groups_claim: "groups".to_owned(),
                 skew_ms: 30_000,
             },
             keys: KeySet::parse(keys.to_string().as_bytes()).unwrap(),

@@ -1,6 +1,9 @@
-//! Clients and the metrics that they push (KIP-714).
+//! Clients, the metrics that they push (KIP-714), and the traffic of their users.
+
+use std::time::Duration;
 
 use chronik_admin::clients::{self, KnownClient};
+use chronik_admin::traffic::{self, UserTraffic};
 use chronik_client::shape::Shape::{List, Number, Object, Text};
 use chronik_client::shape::{Described, Field};
 use chronik_http::{Need, Problem};
@@ -8,7 +11,7 @@ use chronik_model::ids::base_url_decode_16;
 use serde_json::{Value, json};
 
 use super::figures::SILENT;
-use crate::call::{Call, PAGE, PAGING, merged};
+use crate::call::{COMMAND, Call, Command, PAGE, PAGING, merged};
 use crate::routes::Route;
 
 const SERIES: &[Field] = fields! {
@@ -63,6 +66,30 @@ pub(crate) const DESCRIBE: Route = Route {
     handler: Some(describe),
 };
 
+pub(crate) const TRAFFIC: Route = Route {
+    id: "list_traffic",
+    method: "GET",
+    path: "/v1/traffic",
+    about: "The connections and bytes of each user, the busiest first. It measures the rates for a second. Needs Describe on the cluster.",
+    need: Need::Look,
+    query: &[
+        PAGING,
+        fields! {
+            may "q": Text, "Only names that contain this, in any case.";
+        },
+    ],
+    body: &[],
+    answer: &[
+        PAGE,
+        SILENT,
+        COMMAND,
+        fields! {
+            has "items": List(&UserTraffic::SHAPE), "The users.";
+        },
+    ],
+    handler: Some(list_traffic),
+};
+
 fn list(call: &mut Call<'_>) -> Result<Value, Problem> {
     let (mut all, silent) = clients::list(&mut call.client, None)?;
     let part = call.input.text("q").to_lowercase();
@@ -96,4 +123,17 @@ fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
     let series = series.map(|(name, value)| json!({ "name": name, "value": value }));
     let (items, page) = call.input.page(series.collect());
     Ok(merged([json!(client), json!({ "items": items }), page]))
+}
+
+fn list_traffic(call: &mut Call<'_>) -> Result<Value, Problem> {
+    let (mut all, silent) = traffic::measure(&mut call.client, Duration::from_secs(1))?;
+    let part = call.input.text("q").to_lowercase();
+    all.retain(|it| (it.user.as_deref().unwrap_or_default().to_lowercase()).contains(&part));
+    let (items, page) = call.input.page(all);
+    let fields = json!({ "items": items, "not_answered": silent });
+    Ok(merged([
+        fields,
+        page,
+        Command::new("user traffic").fields(),
+    ]))
 }

@@ -23,6 +23,7 @@ import { Tables } from "./pages/tables";
 import { TieredStorage } from "./pages/tiers";
 import { TopicPage } from "./pages/topic";
 import { Topics } from "./pages/topics";
+import { Traffic } from "./pages/traffic";
 import { Transactions } from "./pages/transactions";
 import { Users } from "./pages/users";
 import { Badge, Cautions, CommandLine, Note, Shell, Title } from "./parts";
@@ -36,6 +37,7 @@ const SECTIONS = [
   ["groups", "Groups", "M7 9a2.5 2.5 0 1 0 0-5 2.5 2.5 0 0 0 0 5zm-5 7a5 4 0 0 1 10 0m2-7a2.5 2.5 0 0 0 0-5m1 8.5c2 .5 3 2 3 3.5"],
   ["transactions", "Transactions", "M3 7h13l-3-3m4 9H4l3 3"],
   ["clients", "Clients", "M3 4h14v9H3zm4 13h6m-3-4v4"],
+  ["traffic", "Traffic", "M6 17V3L3 6m11-3v14l3-3"],
   ["nodes", "Nodes", "M3 3h14v6H3zm0 8h14v6H3zm3-5h.1M6 14h.1"],
   ["mirrors", "Mirrors", "M7 7h10v10H7zm6 0V3H3v10h4"],
   ["tiers", "Tiered storage", "M10 3l7 4-7 4-7-4zm-7 9l7 4 7-4"],
@@ -131,6 +133,7 @@ function Content({ path: [section, name, tab], status, findings }: { path: strin
   if (section === "schemas") return name ? <SubjectPage key={name} name={name} version={tab ?? ""} /> : <Subjects />;
   if (section === "groups") return name !== undefined ? <GroupPage key={name} name={name} /> : <Groups />;
   if (section === "clients") return name ? <ClientPage key={name} instance={name} /> : <Clients />;
+  if (section === "traffic") return <Traffic />;
   if (section === "transactions") return <Transactions status={status} />;
   if (section === "nodes") return name ? <NodeSettings key={name} id={name} /> : <Nodes status={status} />;
   if (section === "mirrors") return <Mirrors status={status} />;

@@ -379,6 +379,10 @@ export interface Client extends Record<"instance" | "client_id" | "software" | "
   errors: number | null;
 }
 
+export interface UserTraffic extends Record<"connections" | "bytes_in_per_second" | "bytes_out_per_second" | "bytes_in" | "bytes_out", number> {
+  user: string | null;
+}
+
 export interface Moves extends Done, Page<{ topic: string; partition: number; committed: number | null; new: number }> {
   records_to_read: number;
   records_again: number;

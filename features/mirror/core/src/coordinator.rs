@@ -33,7 +33,7 @@ use chronik_protocol::own::mirror::{
 };
 
 use self::obstacle::{Attempt, Obstacle};
-pub use self::rules::{Rules, applies_to, void_denial};
+pub use self::rules::{Rules, applies_to, left_out};
 pub use self::settings::INHERITED_KEYS;
 pub use self::state::{Kind, Order, Outcome, Promotion, State, Step};
 use crate::document::Document;

@@ -162,6 +162,10 @@ impl EventLoop {
         }
         self.counters.connection_opened(client.listener);
         self.step(now, FrontendInput::Connected(id, client));
+        if let (Some(traffic), Some(connection)) = (self.frontend.traffic(id), self.connection(id))
+        {
+            connection.traffic = traffic;
+        }
         self.unread.push_back(id);
         Some(id)
     }

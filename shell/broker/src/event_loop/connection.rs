@@ -9,6 +9,7 @@ use chronik_model::Mono;
 use chronik_node::{
     ConnectionId, FrameError, FrameLimits, FrameReader, ReplyPiece, ReplyPieces, SocketState,
 };
+use chronik_telemetry::Traffic;
 use mio::net::TcpStream;
 
 use super::encrypted::Encrypted;
@@ -39,6 +40,8 @@ pub(super) struct Connection {
     pub(super) tls: Option<Box<Encrypted>>,
     /// Number of the listener that it came by.
     pub(super) listener: usize,
+    /// Its bytes, which count for its user.
+    pub(super) traffic: Arc<Traffic>,
     /// When bytes last came in or went out.
     pub(super) last_active: Mono,
     pub(super) last_received: Mono,
@@ -104,6 +107,7 @@ impl Connection {
             stream,
             tls,
             listener,
+            traffic: Arc::default(),
             last_active: now,
             last_received: now,
             last_sent: now,

@@ -94,6 +94,7 @@ impl EventLoop {
         let closing = connection.closing;
         if sent > 0 {
             connection.last_active = now.mono;
+            connection.traffic.sent(sent);
         }
         if Some(connection.listener) == self.config.broker_listener {
             self.counters.replicated(sent as u64);

@@ -141,6 +141,7 @@ impl EventLoop {
         };
         if chunk.is_new {
             (connection.last_active, connection.last_received) = (now.mono, now.mono);
+            connection.traffic.received(chunk.bytes);
             self.counters.received(chunk.bytes as u64);
         }
         self.catch_up(now);

@@ -12,6 +12,7 @@ use chronik_node::{
 };
 use chronik_runtime::clock::Clock;
 use chronik_security::authorizer::{Authorizer, Resource, Subject};
+use chronik_security::groups::Groups;
 use chronik_security::sasl::{Credentials, Entropy, KeySet};
 use mio::net::TcpStream;
 
@@ -204,7 +205,12 @@ impl Listening {
         };
         let (view, host) = (self.hub.view(), self.host.as_str());
         let is_allowed = view.is_some_and(|view| {
-            let (acls, who) = (view.image.acls(), Subject { principal, host });
+            let (acls, groups) = (view.image.acls(), &Groups::None);
+            let who = Subject {
+                principal,
+                groups,
+                host,
+            };
             authorizer
                 .decide(acls, who, ClusterAction, Resource::CLUSTER)
                 .is_allowed()

@@ -9,6 +9,7 @@ use chronik_model::{Mono, Principal};
 use chronik_runtime::sync::lock;
 use chronik_security::audit::{AuditEvent, AuditKind};
 use chronik_security::authorizer::{Authorizer, Decision, Resource, Subject};
+use chronik_security::groups::Groups;
 use chronik_status::{MOST_CALLERS, RightsReport};
 
 use super::connection::Connection;
@@ -94,6 +95,7 @@ impl NodeRights {
         let host = address.map_or_else(|_| String::new(), |it| it.ip().to_canonical().to_string());
         let who = Subject {
             principal,
+            groups: &Groups::None,
             host: &host,
         };
         let view = hub.view().filter(|view| view.is_current);
@@ -112,6 +114,7 @@ impl NodeRights {
             host,
             api: None,
             what: format!("ClusterAction on Cluster:{}", Resource::CLUSTER.name),
+            value: None,
             rule: Some(AuditEvent::short(&decision.to_string())),
         };
         crate::audit::write(&[event], 0);

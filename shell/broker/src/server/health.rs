@@ -102,6 +102,7 @@ pub(super) fn store_sampler(
             search: IndexSample::default(),
             throttled: hub.connections.quotas().throttled(hub.clock.mono()),
             clients: hub.clients.sample(hub.clock.mono()),
+            users: hub.clients.users(),
             tls: hub.tls.sample(),
             journal_used_bytes: hub.journal.used_files() * file_bytes,
             journal_limit_bytes,

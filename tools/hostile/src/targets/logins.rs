@@ -43,6 +43,7 @@ impl Logins {
                     issuer: None,
                     audiences: Vec::new(),
                     subject_claim: "sub".to_owned(),
+                    groups_claim: "groups".to_owned(),
                     skew_ms: 0,
                 },
                 max_frame_bytes: FrameLimits::BEFORE_AUTHENTICATION.max_frame_bytes,

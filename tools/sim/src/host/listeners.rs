@@ -58,6 +58,7 @@ fn rules() -> LoginRules {
             issuer: None,
             audiences: Vec::new(),
             subject_claim: "sub".to_owned(),
+            groups_claim: "groups".to_owned(),
             skew_ms: 0,
         },
         max_frame_bytes: 512 << 10,

@@ -3,16 +3,17 @@
 use std::collections::BTreeMap;
 
 use chronik_controller::ConfigMap;
-use chronik_messages::{ClusterView, Exposure, without_effect};
+use chronik_messages::{AUDIT_LOGGER, ClusterView, Exposure, LogLevel, without_effect};
 use chronik_model::NodeId;
 use chronik_model::config::{
     Layers, Risk, TopicConfig, ZOOKEEPER_ADVICE, ZOOKEEPER_IS_IGNORED, misses_zookeeper, risks,
 };
-use chronik_model::rights::Operation::DescribeConfigs;
+use chronik_model::rights::Operation::{Describe, DescribeConfigs};
 use chronik_security::authorizer;
 use chronik_status::config::{Answer, Caution, Draft, Resource};
 
 use crate::api::Context;
+use crate::api::create_acls::groups_hold;
 
 pub(super) fn of(context: &Context<'_>, draft: Option<&Draft>) -> Answer {
     Answer::Risks {
@@ -44,6 +45,48 @@ fn of_cluster(context: &Context<'_>) -> Vec<Caution> {
         });
     }
     cautions.extend(unjoined(view));
+    if context.loggers.audit() < LogLevel::Info {
+        let node = view.node_id.0;
+        cautions.push(Caution {
+            message: "the audit log is switched off".to_owned(),
+            advice: format!("Run `chronik config delete --broker-logger {node} {AUDIT_LOGGER}`, and leave that logger out of log.level."),
+        });
+    }
+    cautions.extend(idle_rules(context));
+    cautions
+}
+
+/// The first stored ACL and quota that do not do what they say. Earlier versions have taken them.
+fn idle_rules(context: &Context<'_>) -> Vec<Caution> {
+    let (image, mut cautions) = (&context.view.image, Vec::new());
+    let mut add = |message, advice: &str| {
+        let advice = advice.to_owned();
+        cautions.push(Caution { message, advice });
+    };
+    let mut quotas = image.quotas().entries();
+    if let Some((entity, how)) = quotas.find_map(|it| Some((it.0, it.0.never_matches()?))) {
+        let message = format!("the quota of {entity} limits nobody: {how}");
+        add(message, "Remove it with `chronik quota delete`.");
+    }
+    let is_visible = context
+        .permissions()
+        .has(Describe, authorizer::Resource::CLUSTER);
+    if let Some(authorizer) = context.view.authorizer.as_ref().filter(|_| is_visible) {
+        let (acls, has_groups) = (image.acls(), authorizer.has_groups());
+        let mut idle =
+            (acls.iter()).filter_map(|it| Some((it, it.fields().never_matches(has_groups)?)));
+        if let Some((acl, why)) = idle.next() {
+            let advice =
+                "Create the ACL that was meant, and remove this one with `chronik acl delete`.";
+            add(format!("the ACL `{acl}` {why}"), advice);
+        }
+        if let Err(advice) = groups_hold(context)
+            && let Some(acl) = acls.iter().find(|it| has_groups && it.is_of_group())
+        {
+            let message = format!("the ACL `{acl}` does not hold on nodes of 0.4.0");
+            add(message, &advice);
+        }
+    }
     cautions
 }
 

@@ -20,6 +20,7 @@ fn guarded() -> Frontend {
             issuer: None,
             audiences: Vec::new(),
             subject_claim: String::new(),
+            groups_claim: "groups".to_owned(),
             skew_ms: 0,
         },
         max_frame_bytes: 1024,

@@ -35,7 +35,7 @@ fn exercise(cluster: &mut Cluster, key: ApiKey, version: i16) {
         ApiKey::Produce | ApiKey::Fetch | ApiKey::Search | ApiKey::Restore | ApiKey::Turn => {}
         ApiKey::Mirror | ApiKey::Handover | ApiKey::Registry | ApiKey::Remote => {}
         ApiKey::Shares | ApiKey::Clients | ApiKey::ShareDetails | ApiKey::CancelRecords => {}
-        ApiKey::Table | ApiKey::ChangeRecords => {}
+        ApiKey::Table | ApiKey::ChangeRecords | ApiKey::Traffic => {}
         // They need a frontend, which `telemetry` has.
         ApiKey::GetTelemetrySubscriptions | ApiKey::PushTelemetry => {}
         ApiKey::ShareFetch | ApiKey::ShareAcknowledge => {}

@@ -10,6 +10,8 @@ config_keys! { SECURITY:
         "Allows everybody to use a resource that has no ACL.";
     "authorizer.class.name" String [""] ANY, ReadOnly Honoured
         "Turns ACLs on if it names Kafka's StandardAuthorizer, which is built in.";
+    "chronik.oauthbearer.groups.claim.name" String ["groups"] ANY, ReadOnly Honoured
+        "Claim that holds the user's groups, for ACLs of Group: principals. Dots lead into nested claims, as in realm_access.roles.";
     "connections.max.reauth.ms" Long ["0"] ANY, ReadOnly Honoured
         "Milliseconds after which a SASL connection must authenticate again; 0 for never (KIP-368).";
     "delegation.token.expiry.check.interval.ms" Long ["3600000"] at_least(1), ReadOnly AcceptedNoEffect

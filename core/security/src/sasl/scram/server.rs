@@ -5,6 +5,7 @@ use base64::prelude::BASE64_STANDARD as BASE64;
 use chronik_model::Principal;
 
 use super::{ITERATIONS, ScramCredential, split_header, unescape, xor};
+use crate::groups::Groups;
 use crate::sasl::entropy::word;
 use crate::sasl::{Accounts, Admitted, Checks, Refusal, ScramHash};
 
@@ -85,15 +86,17 @@ impl First {
         hash: ScramHash,
         checks: &Checks<'a>,
     ) -> Result<(&'a ScramCredential, Admitted), Refusal> {
-        let admitted = |principal: Principal, until_ms| Admitted {
+        let admitted = |principal: Principal, groups, until_ms| Admitted {
             principal,
+            groups,
             is_token: self.is_token,
             until_ms,
         };
         if !self.is_token {
             let credential = checks.accounts.user(hash, &self.name);
             let credential = credential.ok_or(Refusal::UnknownUser)?;
-            return Ok((credential, admitted(Principal::user(&self.name), None)));
+            let user = Principal::user(&self.name);
+            return Ok((credential, admitted(user, Groups::None, None)));
         }
         let token = checks.accounts.token(hash, &self.name);
         let token = token.ok_or(Refusal::UnknownToken)?;
@@ -105,7 +108,16 @@ impl First {
             return Err(Refusal::ExpiredToken);
         }
         let owner = token.owner.clone();
-        Ok((token.credential, admitted(owner, Some(token.expiry_ms))))
+        // It must not free its owner from the denials of groups. A user with a password is in none.
+        let has_password = |hash| checks.accounts.user(hash, &owner.name).is_some();
+        let groups = match ScramHash::ALL.into_iter().any(has_password) {
+            true => Groups::None,
+            false => Groups::Unknown,
+        };
+        Ok((
+            token.credential,
+            admitted(owner, groups, Some(token.expiry_ms)),
+        ))
     }
 
     fn decoy(&self, hash: ScramHash, accounts: &dyn Accounts) -> ScramCredential {

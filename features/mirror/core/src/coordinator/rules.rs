@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::acls::{applies_to, void_denial};
+pub use self::acls::{applies_to, left_out};
 pub(super) use self::acls::{create_acls, delete_acls, fence_acl, read_acls};
 use super::{Attempt, MirrorCoordinator};
 

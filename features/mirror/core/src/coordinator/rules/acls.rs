@@ -36,9 +36,9 @@ pub fn applies_to(acl: &Acl, topic: &str) -> bool {
         }
 }
 
-/// For a denial that no request can match: what a copy of the rules says if the cluster refuses it.
+/// For an ACL that may match no request in another cluster: what a copy of the rules says if that cluster refuses it.
 #[must_use]
-pub fn void_denial(acl: &Acl) -> Option<String> {
+pub fn left_out(acl: &Acl) -> Option<String> {
     let fields = AclFields {
         resource: acl.resource_type,
         name: acl.name.as_str(),
@@ -48,9 +48,9 @@ pub fn void_denial(acl: &Acl) -> Option<String> {
         operation: acl.operation,
         permission: acl.permission,
     };
-    let how = fields.void_denial()?;
+    let why = fields.never_matches(false)?;
     Some(format!(
-        "the denial of {:?} from {:?} on {:?} is left out, as it would deny nothing: {how}",
+        "the ACL of {:?} from {:?} on {:?} is left out, as it {why}",
         acl.principal, acl.host, acl.name
     ))
 }
@@ -123,17 +123,8 @@ async fn apply(
         Ok(Vec::new())
     };
     mirror.change(claim).await?;
-    let (void, denials): (Vec<_>, Vec<_>) =
-        (denials.into_iter()).partition(|it| void_denial(it).is_some());
-    create_acls(&mirror.here, &denials).await?;
-    let mut notes = Vec::new();
-    match create_acls(&mirror.here, &void).await {
-        Err(Failure::Refused(ErrorCode::InvalidRequest, _)) => {
-            notes.extend(void.iter().filter_map(void_denial));
-        }
-        other => other?,
-    }
-    let refusal = create_acls(&mirror.here, &grants).await.err();
+    let mut notes = create_or_leave_out(&mirror.here, &denials).await?;
+    let of_grants = create_or_leave_out(&mirror.here, &grants).await;
     delete_acls(&mirror.here, &old_grants).await?;
     delete_acls(&mirror.here, &old_denials).await?;
     let kept: BTreeSet<_> = wanted.iter().map(digest).into_btree();
@@ -142,7 +133,7 @@ async fn apply(
         Ok(Vec::new())
     };
     mirror.change(release).await?;
-    notes.extend(refusal.map(String::from));
+    notes.extend(of_grants.unwrap_or_else(|refusal| vec![refusal.into()]));
     Ok(notes)
 }
 
@@ -169,6 +160,26 @@ pub(in crate::coordinator) async fn read_acls(
         Ok(Err(error)) if error.is(ErrorCode::SecurityDisabled) => Ok(None),
         answer => (answer?.map(Some)).map_err(|it| Failure::refused(it.code, "read the ACLs")),
     }
+}
+
+/// As [`create_acls`], but returns a note for each that is refused because no request can match it.
+async fn create_or_leave_out(cluster: &Cluster, acls: &[Acl]) -> Result<Vec<String>, Failure> {
+    let (mut result, mut notes) = (Ok(()), Vec::new());
+    for some in acls.chunks(AT_ONCE) {
+        let mut answers = cluster
+            .call(&Target::Any, &calls::create_acls(some))
+            .await?;
+        for (acl, answer) in some.iter().zip(&mut answers) {
+            if matches!(answer, Err(error) if error.is(ErrorCode::InvalidRequest))
+                && let Some(note) = left_out(acl)
+            {
+                notes.push(note);
+                *answer = Ok(());
+            }
+        }
+        result = result.and_then(|()| check_all("create", some, answers));
+    }
+    result.map(|()| notes)
 }
 
 /// Tries all, and returns the first refusal.
