@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 use tokio::sync::oneshot;
 use tokio::task::spawn_blocking;
 
+use crate::parts::Parts;
 use crate::{
     Access, Begun, GET_OR_HEAD, Monitors, Problem, Request, Response, ResponseInParts, Route,
     Service, Work,
@@ -97,9 +98,8 @@ impl Service for Health {
             "/metrics" => {
                 let accepted = head.headers.iter().filter(|it| it.0 == "accept");
                 let accepted: Vec<&str> = accepted.map(|it| it.1).collect();
-                Begun::InParts(Box::pin(
-                    self.metrics(TextFormat::wanted(&accepted.join(","))),
-                ))
+                let format = TextFormat::wanted(&accepted.join(","));
+                Begun::InParts(Box::pin(self.metrics(format, head.accepts_gzip())))
             }
             "/livez" => Begun::Answered(json(200, &verdict(&[]))),
             "/readyz" | "/healthz" => {
@@ -122,21 +122,25 @@ impl Health {
         answer.await.expect("every question gets its status")
     }
 
-    async fn metrics(self: Arc<Self>, format: TextFormat) -> ResponseInParts {
+    async fn metrics(self: Arc<Self>, format: TextFormat, takes_gzip: bool) -> ResponseInParts {
         let status = self.status(Want::Everything).await;
-        let (first, rest) = if is_locked_up(&status) {
-            (Metrics::status_page(format, &status), None)
+        let is_short = is_locked_up(&status);
+        let (first, rest) = if is_short {
+            (Metrics::status_page(format, &status).into_bytes(), None)
         } else {
             // A scrape waits for the locks of shards, and the other routes must not.
             let begun = spawn_blocking(move || {
-                let mut parts = Box::new(self.metrics.page(format, status));
+                let mut parts = Box::new(Parts::new(self.metrics.page(format, status), takes_gzip));
                 let first = parts.next().unwrap_or_default();
-                (first, Some(parts).filter(|it| !it.is_complete()))
+                (first, Some(parts).filter(|it| !it.page.is_complete()))
             });
             begun.await.expect("a panic ends the process")
         };
-        let first = Response::new(200, format.content_type(), first.into_bytes());
-        let first = first.with("vary", "accept");
+        let mut first = Response::new(200, format.content_type(), first);
+        if takes_gzip && !is_short {
+            first = first.with("content-encoding", "gzip");
+        }
+        let first = first.with("vary", "accept, accept-encoding");
         ResponseInParts { first, rest }
     }
 

@@ -34,6 +34,20 @@ impl<'a> Head<'a> {
         found.map(|(_, value)| *value)
     }
 
+    /// Whether `Accept-Encoding` allows gzip: by its name, or else by `*`, and not with a weight of zero.
+    pub(crate) fn accepts_gzip(&self) -> bool {
+        let values = self.headers.iter().filter(|it| it.0 == "accept-encoding");
+        let codings = values.map(|it| it.1).collect::<Vec<_>>().join(",");
+        let codings = codings.to_ascii_lowercase().replace([' ', '\t'], "");
+        let weight_of = |name: &str| {
+            codings.split(',').find_map(|coding| {
+                let (named, weight) = coding.split_once(";q=").unwrap_or((coding, "1"));
+                (named == name).then(|| weight.parse().unwrap_or(0.0_f32))
+            })
+        };
+        (weight_of("gzip").or_else(|| weight_of("*"))).is_some_and(|it| it > 0.0)
+    }
+
     /// Checks `Accept` for a route that answers with JSON.
     ///
     /// # Errors

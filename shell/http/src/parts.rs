@@ -2,11 +2,14 @@
 //! reads slowly holds one part, and no thread.
 
 use std::convert::Infallible;
+use std::io::Write;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use axum::body::{Body, Bytes};
 use chronik_metrics::PageParts;
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use http_body::Frame;
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -18,7 +21,39 @@ use crate::pieces::PIECE_BYTES;
 pub struct ResponseInParts {
     pub(crate) first: Response,
     /// `None` if `first` is the whole answer.
-    pub(crate) rest: Option<Box<PageParts>>,
+    pub(crate) rest: Option<Box<Parts>>,
+}
+
+/// The parts of a page as they are sent. To make one takes time, so it is not for the port's thread.
+#[derive(Debug)]
+pub(crate) struct Parts {
+    pub(crate) page: PageParts,
+    /// One stream over all parts.
+    gzip: Option<GzEncoder<Vec<u8>>>,
+}
+
+impl Parts {
+    pub(crate) fn new(page: PageParts, is_gzip: bool) -> Self {
+        let gzip = is_gzip.then(|| GzEncoder::new(Vec::new(), Compression::fast()));
+        Self { page, gzip }
+    }
+}
+
+impl Iterator for Parts {
+    type Item = Vec<u8>;
+
+    fn next(&mut self) -> Option<Vec<u8>> {
+        let text = self.page.next()?;
+        let Some(gzip) = &mut self.gzip else {
+            return Some(text.into_bytes());
+        };
+        let mut written = gzip.write_all(text.as_bytes());
+        if self.page.is_complete() {
+            written = written.and_then(|()| gzip.try_finish());
+        }
+        written.expect("a vector takes all bytes");
+        Some(std::mem::take(gzip.get_mut()))
+    }
 }
 
 impl From<ResponseInParts> for axum::response::Response {
@@ -40,8 +75,8 @@ impl From<ResponseInParts> for axum::response::Response {
 
 struct PartsBody {
     unsent: Bytes,
-    rest: Option<Box<PageParts>>,
-    making: Option<JoinHandle<(Option<String>, Box<PageParts>)>>,
+    rest: Option<Box<Parts>>,
+    making: Option<JoinHandle<(Option<Vec<u8>>, Box<Parts>)>>,
 }
 
 impl http_body::Body for PartsBody {

@@ -36,6 +36,8 @@ This page lists every metric, by the question that it answers. Each node serves 
 curl localhost:9990/metrics
 ```
 
+A scraper that asks for gzip, as Prometheus and `curl --compressed` do, gets less than a fifth of the bytes.
+
 Names that begin with `kafka_` are those of the JMX exporter and of `kafka_exporter`, so dashboards and alerts made for Kafka
 find their series. Two names in one row have the same value. Chronik has [a dashboard and alert rules](../operate/monitor.md) of its own.
 
