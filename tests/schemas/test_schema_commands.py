@@ -22,6 +22,7 @@ import pytest
 
 from security.certificates import Authority
 from support import harness
+from support.metrics import scrape
 from support.producing import write_records
 from support.serving import BrokerFactory
 from support.web import QuietHandler
@@ -256,6 +257,37 @@ def test_an_import_copies_the_modes_of_subjects_and_contexts(node: Node, new_bro
         assert modes == ["READWRITE", "READONLY", "READONLY_OVERRIDE"]
     assert "it is empty" in target.run("schema", "import", "-", status=2)[1]
     assert "begins with http://" in target.run("schema", "import", node.url.removeprefix("http://"), status=2)[1]
+
+
+@pytest.mark.parametrize("size", [24, 240])
+def test_an_import_takes_two_calls_and_one_write_for_a_subject(node: Node, size: int):
+    enum = lambda at: json.dumps({"type": "enum", "name": f"E{at}", "symbols": ["A"]})
+    lines = [{"subject": f"s{at:03}-value", "version": 3, "id": 900 - at, "schema": enum(at)} for at in range(size)]
+    assert isinstance(node.broker, harness.ChronikBroker)
+    calls = lambda: sum(it for name, it in scrape(broker).items() if name.startswith("chronik_registry_calls_total"))
+    broker = node.broker
+    before = calls()
+    node.run("schema", "import", "-", stdin="\n".join(map(json.dumps, lines)))
+    counts = (calls() - before, node.json("topic", "describe", "_schemas")[0]["partitions"][0]["end"])
+    assert counts == (2 * size + 1, size)
+    listed = node.json("schema", "list")
+    assert [(it["subject"], 3, it["id"]) for it in lines] == [(it["subject"], it["version"], it["id"]) for it in listed]
+
+
+def test_an_import_into_a_read_only_registry_leaves_its_modes_as_they_were(node: Node):
+    lines = [
+        {"subject": "a", "version": 1, "id": 7, "schema": '"int"', "deleted": True},
+        {"subject": "a", "version": 2, "id": 8, "schema": '"long"'},
+        {"subject": "killed", "version": 1, "id": 9, "schema": '"float"'},
+        {"subject": "a", "config": {"compatibilityLevel": "NONE"}},
+    ]
+    node.run("schema", "mode", "killed", "--set", "IMPORT")
+    node.run("schema", "mode", "--set", "READONLY")
+    for _ in range(2):
+        node.run("schema", "import", "-", stdin="\n".join(map(json.dumps, lines)))
+        assert [it["id"] for it in node.json("schema", "list")] == [8, 9]
+        assert node.json("schema", "config", "a")[0]["compatibility"] == "NONE"
+        assert [node.json("schema", "mode", it)[0]["mode"] for it in ("a", "killed")] == ["READONLY"] * 2
 
 
 def test_files_are_read_as_editors_and_shells_save_them(node: Node):

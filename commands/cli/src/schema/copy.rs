@@ -1,7 +1,7 @@
 //! `schema export` and `schema import`.
 //!
-//! An import sets IMPORT on each subject and not on the registry, so other subjects can be written meanwhile. It skips what
-//! is there already, so it can be run again after any failure.
+//! An import sets IMPORT only on single subjects, so others can be written meanwhile. The cluster's own registry needs it only for
+//! those that are read-only. An import skips what is there already, so it can be run again after any failure.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use chronik_client::{Client, ClientError, ClientResult, Login, plain};
 use chronik_model::IntoBTree;
-use chronik_registry_client::{Registry, Session, Setting, Version, context_of, escaped};
+use chronik_registry_client::{Answer, Registry, Session, Setting, Version, context_of, escaped};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
@@ -27,6 +27,8 @@ use crate::transfer::work::Work;
 const MAX_LINE_BYTES: u64 = 8 << 20;
 /// The code of a refusal to delete a version that another refers to.
 const REFERENCED: i64 = 42_206;
+/// The code of a refusal that a mode may be the reason for.
+const NOT_PERMITTED: i64 = 42_205;
 
 /// One line of an export.
 #[derive(Debug, Serialize, Deserialize)]
@@ -43,6 +45,15 @@ enum Line {
         subject: String,
         mode: String,
     },
+}
+
+/// The writes of one import.
+struct Import<'a, 'b> {
+    session: &'a mut Session<'b>,
+    /// The scopes whose mode it has set, each with the one to return to.
+    before: Vec<(String, Option<String>)>,
+    /// The subjects that get IMPORT only if they refuse a write.
+    unopened: BTreeSet<String>,
 }
 
 pub(super) fn export(
@@ -83,15 +94,15 @@ impl Run<'_> {
             .subjects(true)?
             .iter()
             .any(|it| !subjects.contains(it.as_str()));
-        // A context that an earlier run has made read-only would refuse this one.
-        let contexts = modes.keys().filter(|it| !subjects.contains(it.as_str()));
-        let mut scopes = (contexts.map(|it| (it.as_str(), "READWRITE")))
-            .chain(subjects.iter().map(|it| (*it, "IMPORT")));
-        let mut before = Vec::new();
-        let copied = (scopes.try_for_each(|(scope, mode)| self.open(scope, mode, &mut before)))
-            .and_then(|()| self.put_versions(&versions))
-            .and_then(|()| self.put_configs(configs, has_others));
-        let closed = before.into_iter().try_for_each(|(scope, own)| {
+        let mut import = Import {
+            session: &mut self.session,
+            before: Vec::new(),
+            unopened: BTreeSet::new(),
+        };
+        let copied = (import.prepare(&subjects, &modes))
+            .and_then(|()| import.put_versions(&versions))
+            .and_then(|()| import.put_configs(configs, has_others));
+        let closed = import.before.into_iter().try_for_each(|(scope, own)| {
             let mode = modes
                 .get(&scope)
                 .filter(|_| copied.is_ok())
@@ -105,19 +116,52 @@ impl Run<'_> {
             .fields(&["subjects", "versions", "result"])
             .into())
     }
+}
 
-    /// Sets a mode for the time of the import, and notes the one to return to.
-    fn open(
+impl Import<'_, '_> {
+    /// `modes` are those that the source has.
+    fn prepare(
+        &mut self,
+        subjects: &BTreeSet<&str>,
+        modes: &BTreeMap<String, String>,
+    ) -> ClientResult<()> {
+        // A context that an earlier run has made read-only would refuse this one.
+        for context in modes.keys().filter(|it| !subjects.contains(it.as_str())) {
+            let own = own_mode(self.session, context)?;
+            self.open(context, "READWRITE", own)?;
+        }
+        for &subject in subjects {
+            let own = own_mode(self.session, subject)?;
+            // Another registry might give a schema a new id in any other mode.
+            if own.is_some() || modes.contains_key(subject) || self.session.is_outside() {
+                self.open(subject, "IMPORT", own)?;
+            } else {
+                self.unopened.insert(subject.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets a mode for the time of the import, in place of the scope's `own`.
+    fn open(&mut self, scope: &str, mode: &str, own: Option<String>) -> ClientResult<()> {
+        self.session.set(Setting::Mode, scope, Some(mode), true)?;
+        // An import that was killed has left IMPORT.
+        (self.before).push((scope.to_owned(), own.filter(|it| it != "IMPORT")));
+        Ok(())
+    }
+
+    /// Calls once more in the mode IMPORT, if that may be what the scope lacks.
+    fn write(
         &mut self,
         scope: &str,
-        mode: &str,
-        before: &mut Vec<(String, Option<String>)>,
-    ) -> ClientResult<()> {
-        // An import that was killed has left IMPORT.
-        let own = own_mode(&mut self.session, scope)?.filter(|it| it != "IMPORT");
-        self.session.set(Setting::Mode, scope, Some(mode), true)?;
-        before.push((scope.to_owned(), own));
-        Ok(())
+        call: impl Fn(&mut Session<'_>) -> ClientResult<Answer>,
+    ) -> ClientResult<Answer> {
+        let answer = call(self.session)?;
+        if answer.code() != Some(NOT_PERMITTED) || !self.unopened.remove(scope) {
+            return Ok(answer);
+        }
+        self.open(scope, "IMPORT", None)?;
+        call(self.session)
     }
 
     /// Deletions come last, as a registry may refuse a reference to a deleted version.
@@ -127,15 +171,26 @@ impl Run<'_> {
         for version in versions {
             let mut body = json!(version.definition);
             (body["id"], body["version"]) = (version.id.into(), version.version.into());
-            self.session
-                .call("POST", &path(version), Some(&body), &what(version))?
-                .json::<Value>()?;
+            let is_unopened = self.unopened.contains(&version.subject);
+            let path = path(version) + if is_unopened { "?import=true" } else { "" };
+            let post = |it: &mut Session<'_>| it.call("POST", &path, Some(&body), &what(version));
+            let told: Value = self.write(&version.subject, post)?.json()?;
+            // A cluster with `registry.url` only looks the schema up.
+            if let Some(id) = told["id"]
+                .as_i64()
+                .filter(|it| *it != i64::from(version.id))
+            {
+                let why = format!(
+                    "the registry has it with the id {id}, and not {}",
+                    version.id
+                );
+                return Err(ClientError::cannot(plain(&what(version)), why));
+            }
         }
         for version in versions.iter().rev().filter(|it| it.deleted) {
             let numbered = format!("{}/{}", path(version), version.version);
-            let answer = self
-                .session
-                .call("DELETE", &numbered, None, &what(version))?;
+            let delete = |it: &mut Session<'_>| it.call("DELETE", &numbered, None, &what(version));
+            let answer = self.write(&version.subject, delete)?;
             match answer.code() {
                 Some(REFERENCED) => warn(&format!(
                     "version {} of {} is not deleted here: a schema refers to it",
@@ -180,9 +235,9 @@ impl Run<'_> {
             if let Some(level) = config.remove("compatibilityLevel") {
                 config.insert("compatibility".to_owned(), level);
             }
-            self.session
-                .call("PUT", &path, Some(&config.into()), &what)?
-                .json::<Value>()?;
+            let body = Value::from(config);
+            let put = |it: &mut Session<'_>| it.call("PUT", &path, Some(&body), &what);
+            self.write(&scope, put)?.json::<Value>()?;
         }
         Ok(())
     }

@@ -162,7 +162,13 @@ impl Session<'_> {
         self.last_status
     }
 
-    /// The same for GET.
+    /// See [`Registry::is_outside`].
+    #[must_use]
+    pub const fn is_outside(&self) -> bool {
+        self.registry.is_outside()
+    }
+
+    /// [`Self::call`] for GET.
     ///
     /// # Errors
     /// Those of [`Self::call`].

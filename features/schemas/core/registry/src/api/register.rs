@@ -206,7 +206,9 @@ fn import(step: &mut Step<'_>, candidate: Candidate<'_>, id: i32) -> Answer {
         return answer(&read::show(step, version)?);
     }
     step.require(Alter, None)?;
-    if image.mode(&subject) != Mode::Import {
+    // The same right sets the mode IMPORT, so the parameter only saves that call and the one that undoes it.
+    let mode = image.mode(&subject);
+    if mode != Mode::Import && (mode.is_read_only() || !step.request.is_set("import")) {
         let why =
             format!("Subject {subject} is not in import mode: set the mode IMPORT, or send no id");
         return Err(Refusal::not_permitted(why));

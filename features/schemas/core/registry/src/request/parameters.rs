@@ -37,6 +37,7 @@ const PARAMETERS: &[(&str, Takes)] = &[
         "format",
         Takes::OneOf(&["default", "resolved", "serialized", "ignore_extensions"]),
     ),
+    ("import", FLAG),
     ("key", Takes::Any),
     ("latestOnly", FLAG),
     ("lifecycle", ASSOCIATION),
