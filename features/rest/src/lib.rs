@@ -18,6 +18,7 @@ mod lists;
 mod produce;
 mod raw;
 mod read;
+mod recent;
 mod refusal;
 mod room;
 mod route;
@@ -42,6 +43,7 @@ use chronik_settings::{HostPort, ServerConfig};
 
 use body::Body;
 use consumer::Consumers;
+use recent::Recent;
 use refusal::Refusal;
 use room::{Room, Share};
 use route::{Action, Addresses, Asked};
@@ -89,6 +91,7 @@ struct Call<'a> {
     visit: &'a Visit,
     /// It has logged in as the caller.
     client: &'a mut Client,
+    recent: &'a mut Recent,
     /// It grows before a large answer is given.
     unsent: &'a mut Share,
 }
@@ -155,12 +158,13 @@ impl Rest {
             stream,
             unsent,
         } = exchange;
-        let answered = self.sessions.with(visit, |client| {
+        let answered = self.sessions.with(visit, |client, recent| {
             let mut call = Call {
                 rest: self,
                 asked,
                 visit,
                 client,
+                recent,
                 unsent,
             };
             body.add(piece);

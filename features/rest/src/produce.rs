@@ -1,8 +1,8 @@
 //! Produce of v2: the records of one request, in one format. None is written unless all can be encoded.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
-use chronik_client::{IfMissing, now_ms};
+use chronik_client::now_ms;
 use chronik_http::Response;
 use chronik_model::{PartitionIndex, TopicName};
 use chronik_registry_client::Part;
@@ -16,7 +16,7 @@ use crate::lists::check_partition;
 use crate::raw::{Field, Fields};
 use crate::refusal::{Done, FORBIDDEN, NO_KEY_SCHEMA, NO_VALUE_SCHEMA, Refusal, TOO_LARGE};
 use crate::room::REPORT_BYTES;
-use crate::schemas::{Choice, Chosen, Schemas};
+use crate::schemas::{Choice, Chosen};
 use crate::write::{Record, Stored, write};
 
 /// Of one request.
@@ -28,7 +28,7 @@ const MAX_ENCODED_BYTES: usize = 8 << 20;
 struct Encoder {
     part: Part,
     format: Format,
-    chosen: Option<Rc<Chosen>>,
+    chosen: Option<Arc<Chosen>>,
 }
 
 pub(crate) fn records(
@@ -72,7 +72,7 @@ pub(crate) fn records(
         records.push(record);
     }
     let _reservation = call.rest.node.reserve(bytes);
-    let topic = call.topic(name, IfMissing::Create)?;
+    let topic = call.topic_to_write(name)?;
     let mut named = records.iter().filter_map(|it| it.partition);
     named.try_for_each(|it| check_partition(&topic, it))?;
     let outcomes = write(call, &topic, &records);
@@ -107,7 +107,7 @@ impl Encoder {
                 text: text.text()?.filter(|_| id.value.is_none()),
                 ..Choice::default()
             };
-            let found = Schemas::default().choose(call.client, (topic, part), choice);
+            let found = call.schema_to_write((topic, part), choice);
             chosen = Some(found.map_err(|it| it.at(text.name))?);
         } else if text.value.is_some_and(|it| !it.is_empty()) || matches!(id.int(), Ok(Some(1..))) {
             let given = if text.value.is_some() { text } else { id };

@@ -1,7 +1,9 @@
 //! The schemas that records are written and read with. They are kept for one request, so rights and `latest` are current.
+//! [`crate::recent`] keeps those of writes for longer, while neither can have changed.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use chronik_client::{Client, ClientError};
 use chronik_model::TopicName;
@@ -12,6 +14,7 @@ use chronik_schema::json::RawJson;
 use chronik_schema::{Format, Framed, Schema, SchemaId};
 use serde_json::json;
 
+use crate::Call;
 use crate::refusal::{
     BAD_REQUEST, Done, FORBIDDEN, KAFKA, NO_SCHEMA, RETRIABLE, Refusal, TOO_LARGE, WRONG_SCHEMA,
 };
@@ -51,12 +54,17 @@ pub(crate) struct Chosen {
     pub(crate) version: i32,
     pub(crate) id: i32,
     pub(crate) schema: Schema,
+    /// Of its text, and of all that it refers to.
+    pub(crate) text_bytes: usize,
 }
+
+/// A schema with its [`Chosen::text_bytes`].
+type Parsed = (Schema, usize);
 
 /// What one request has asked of the registry, failures included.
 #[derive(Debug, Default)]
 pub(crate) struct Schemas {
-    chosen: BTreeMap<(Part, Choice), Done<Rc<Chosen>>>,
+    chosen: BTreeMap<(Part, Choice), Done<Arc<Chosen>>>,
     /// By subject, which gives an id its context.
     met: BTreeMap<(String, SchemaId), Done<Rc<Schema>>>,
 }
@@ -65,19 +73,16 @@ impl Schemas {
     /// All calls name the same topic.
     pub(crate) fn choose(
         &mut self,
-        client: &mut Client,
+        call: &mut Call<'_>,
         (topic, part): (&TopicName, Part),
         choice: Choice,
-    ) -> Done<Rc<Chosen>> {
+    ) -> Done<Arc<Chosen>> {
         if self.chosen.len() >= MAX_KEPT {
             self.chosen.clear();
         }
         let chosen = self.chosen.entry((part, choice));
-        let find = |(_, choice): &(Part, Choice)| {
-            let registry = Registry::default();
-            let found = choice.find(&mut registry.through(client), topic, part);
-            found.map(Rc::new)
-        };
+        let find =
+            |(_, choice): &(Part, Choice)| call.schema_to_write((topic, part), choice.clone());
         chosen.or_insert_with_key(find).clone()
     }
 
@@ -102,7 +107,7 @@ impl Schemas {
         let find = |(subject, id): &(String, SchemaId)| {
             let registry = Registry::default();
             let found = by_id(&mut registry.through(client), *id, subject);
-            found.map(|it| Rc::new(it.1))
+            found.map(|it| Rc::new(it.1.0))
         };
         let schema = self.met.entry((part.subject(topic), framed.id()));
         let schema = schema.or_insert_with_key(find).clone()?;
@@ -114,7 +119,10 @@ impl Schemas {
 }
 
 impl Choice {
-    fn find(&self, session: &mut Session<'_>, topic: &TopicName, part: Part) -> Done<Chosen> {
+    /// Asks the registry.
+    pub(crate) fn find(&self, client: &mut Client, topic: &TopicName, part: Part) -> Done<Chosen> {
+        let registry = Registry::default();
+        let session = &mut registry.through(client);
         let bad = |why| Err(Refusal::new(BAD_REQUEST, why));
         let usual = self.subject.clone().unwrap_or_else(|| part.subject(topic));
         let (definition, schema) = match (&self.text, self.id, self.version) {
@@ -142,7 +150,7 @@ impl Choice {
             }
             _ => return bad("give only one of a schema, its id and its version"),
         };
-        let subject = match (self.strategy, schema.record_name(&FIRST_MESSAGE)) {
+        let subject = match (self.strategy, schema.0.record_name(&FIRST_MESSAGE)) {
             (strategy, _) if strategy == Strategy::Topic || self.subject.is_some() => usual,
             (_, None) => return bad("the schema has no name that a subject could be named after"),
             (Strategy::Record, Some(name)) => name,
@@ -160,7 +168,7 @@ impl Choice {
         self.checked(version.map_err(|it| refusal(session, it))?, schema)
     }
 
-    fn checked(&self, version: Version, schema: Schema) -> Done<Chosen> {
+    fn checked(&self, version: Version, (schema, text_bytes): Parsed) -> Done<Chosen> {
         let (id, format) = (version.id, schema.format());
         if let Some(wanted) = self.format.filter(|it| *it != format) {
             let why = format!("schema {id} is {}, not {}", format.name(), wanted.name());
@@ -171,6 +179,7 @@ impl Choice {
             version: version.version,
             id,
             schema,
+            text_bytes,
         })
     }
 }
@@ -194,7 +203,7 @@ impl Chosen {
     }
 }
 
-fn by_id(session: &mut Session<'_>, id: SchemaId, subject: &str) -> Done<(Definition, Schema)> {
+fn by_id(session: &mut Session<'_>, id: SchemaId, subject: &str) -> Done<(Definition, Parsed)> {
     let found = session.definition(id, subject);
     let found = found.map_err(|it| refusal(session, it))?;
     let missing = || Refusal::new(NO_SCHEMA, format!("the registry has no schema {id}"));
@@ -203,8 +212,8 @@ fn by_id(session: &mut Session<'_>, id: SchemaId, subject: &str) -> Done<(Defini
     Ok((definition, schema))
 }
 
-fn parse(session: &mut Session<'_>, definition: &Definition, subject: &str) -> Done<Schema> {
-    let parsed = session.parse(definition, subject);
+fn parse(session: &mut Session<'_>, definition: &Definition, subject: &str) -> Done<Parsed> {
+    let parsed = session.parse_and_measure(definition, subject);
     let parsed = parsed.map_err(|it| refusal(session, it))?;
     parsed.map_err(|why| Refusal::new(WRONG_SCHEMA, format!("the schema is wrong: {why}")))
 }

@@ -10,6 +10,7 @@ use chronik_model::Principal;
 use chronik_runtime::sync::lock;
 use chronik_settings::{HostPort, ServerConfig};
 
+use crate::recent::Recent;
 use crate::refusal::{Done, NOT_LOGGED_IN, Refusal};
 
 /// Of one request to the node, and of the attempts of most operations.
@@ -31,6 +32,7 @@ pub(crate) struct Sessions {
 struct Session {
     caller: HttpCaller,
     client: Client,
+    recent: Recent,
     logged_in: Instant,
 }
 
@@ -46,10 +48,10 @@ impl Sessions {
     pub(crate) fn with<T>(
         &self,
         visit: &Visit,
-        work: impl FnOnce(&mut Client) -> Done<T>,
+        work: impl FnOnce(&mut Client, &mut Recent) -> Done<T>,
     ) -> Done<T> {
         let mut session = self.take(visit)?;
-        let done = work(&mut session.client);
+        let done = work(&mut session.client, &mut session.recent);
         if !done.as_ref().is_err_and(|it| it.code == NOT_LOGGED_IN) {
             let mut kept = lock(&self.kept);
             if kept.len() == KEPT {
@@ -81,6 +83,7 @@ impl Sessions {
         Ok(Session {
             caller: visit.caller().clone(),
             client,
+            recent: Recent::default(),
             logged_in: Instant::now(),
         })
     }

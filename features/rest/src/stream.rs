@@ -1,8 +1,9 @@
 //! Produce of v3: objects that follow each other in one body. Each is a record, and gets a report in its turn.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use chronik_client::{IfMissing, Topic, now_ms};
+use chronik_client::{Topic, now_ms};
 use chronik_http::{Pieces, Response};
 use chronik_model::{PartitionIndex, TopicName, calendar};
 use chronik_registry_client::Part;
@@ -42,7 +43,7 @@ struct Piece<'a, 'b> {
     call: &'a mut Call<'b>,
     name: &'a TopicName,
     /// It is looked up, and perhaps created, for the first good record.
-    topic: Option<Done<Topic>>,
+    topic: Option<Done<Arc<Topic>>>,
     schemas: Schemas,
     records: Vec<Record>,
     waiting_bytes: usize,
@@ -154,7 +155,7 @@ impl Piece<'_, '_> {
             key: (self.data(Part::Key, key, &mut about)).map_err(|it| it.at("key"))?,
             value: (self.data(Part::Value, value, &mut about)).map_err(|it| it.at("value"))?,
         };
-        let find = || self.call.topic(self.name, IfMissing::Create);
+        let find = || self.call.topic_to_write(self.name);
         let topic = self.topic.get_or_insert_with(find);
         let topic = topic.as_ref().map_err(Refusal::clone)?;
         (record.partition).map_or(Ok(()), |it| check_partition(topic, it))?;
@@ -195,7 +196,7 @@ impl Piece<'_, '_> {
                 return Ok(bytes);
             }
         }
-        let chosen = (self.schemas).choose(self.call.client, (self.name, part), choice)?;
+        let chosen = (self.schemas).choose(self.call, (self.name, part), choice)?;
         let format = Format::Schema(chosen.schema.format());
         let bytes = data
             .value

@@ -257,11 +257,21 @@ impl Session<'_> {
         definition: &Definition,
         subject: &str,
     ) -> ClientResult<Result<Schema, SchemaError>> {
+        Ok(self.parse_and_measure(definition, subject)?.map(|it| it.0))
+    }
+
+    /// The same, with the bytes of all its texts.
+    pub fn parse_and_measure(
+        &mut self,
+        definition: &Definition,
+        subject: &str,
+    ) -> ClientResult<Result<(Schema, usize), SchemaError>> {
         let mut gathered = Gathered::default();
         if let Err(fault) = self.gather(definition, subject, 0, &mut gathered)? {
             return Ok(Err(fault));
         }
-        Ok(gathered.parse(definition))
+        let text_bytes = definition.schema.len() + gathered.bytes;
+        Ok(gathered.parse(definition).map(|it| (it, text_bytes)))
     }
 
     /// The same for decoding records.
