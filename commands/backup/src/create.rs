@@ -16,6 +16,7 @@ use std::time::Instant;
 use chronik_cli::CommandError;
 use chronik_cli::report::{Report, count, size};
 use chronik_cli::transfer::cluster::{Cluster, Owner};
+use chronik_cli::transfer::state::Settings;
 use chronik_cli::transfer::work::Work;
 use chronik_mirror::coordinator::INHERITED_KEYS;
 use chronik_model::{IntoBTree, TopicId, calendar};
@@ -103,7 +104,9 @@ fn copy_topics(
     cluster: &mut Cluster,
     notes: &mut Vec<String>,
 ) -> Result<(Vec<Topic>, Option<String>), CommandError> {
-    let topics = cut.topics.iter().map(|topic| describe(cluster, topic));
+    let owners = Vec::from_iter(cut.topics.iter().map(|it| Owner::Topic(&it.name)));
+    let topics = cut.topics.iter().zip(cluster.settings_of_each(&owners));
+    let topics = topics.map(|(topic, settings)| settings.map(|it| describe(topic, it)));
     let mut topics: Vec<_> = topics.collect::<Result<_, _>>()?;
     let earlier: BTreeMap<_, _> = (earlier.iter().map(|it| ((&it.name, &it.id), it))).into_btree();
     let mut jobs = Vec::new();
@@ -241,19 +244,21 @@ fn newest(
 }
 
 /// A topic with its settings, and with partitions that are empty as yet.
-fn describe(cluster: &mut Cluster, topic: &chronik_client::Topic) -> Result<Topic, CommandError> {
-    let (settings, mut inherited) = cluster.settings(Owner::Topic(&topic.name))?;
+fn describe(
+    topic: &chronik_client::Topic,
+    (settings, mut inherited): (Settings, Settings),
+) -> Topic {
     inherited.retain(|key, _| INHERITED_KEYS.contains(&key.as_str()));
     // A partition has more replicas while it is moved.
     let replicas = topic.partitions.iter().map(|it| it.replicas.len()).min();
-    Ok(Topic {
+    Topic {
         name: topic.name.to_string(),
         id: topic.id.to_string(),
         replicas: replicas.and_then(|it| it.try_into().ok()).unwrap_or(1),
         settings,
         inherited,
         partitions: vec![Partition::default(); topic.partitions.len()],
-    })
+    }
 }
 
 /// Records are fetched by the name of their topic, which another topic may have taken meanwhile.

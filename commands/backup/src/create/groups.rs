@@ -105,9 +105,10 @@ pub(super) fn read_settings(
         shares.map(|it| it.0).collect()
     });
     let mut all = BTreeMap::new();
-    for name in names {
-        match cluster.settings(Owner::Group(&name)) {
-            Ok((own, _)) => all.extend((!own.is_empty()).then_some((name, own))),
+    let owners = Vec::from_iter(names.iter().map(|it| Owner::Group(it)));
+    for (name, settings) in names.iter().zip(cluster.settings_of_each(&owners)) {
+        match settings {
+            Ok((own, _)) => all.extend((!own.is_empty()).then(|| (name.clone(), own))),
             Err(error) => omissions.failed("settings of a group are missing", &error)?,
         }
     }

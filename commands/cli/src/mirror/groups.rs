@@ -104,11 +104,10 @@ pub(super) fn wait_until_held(
         + FIRST_HOLD
         + FIRST_HOLD_PER_TOPIC * u32::try_from(topics.len()).unwrap_or(0);
     let mut held = BTreeSet::new();
-    for (group, listed) in there
-        .some_groups()
-        .into_iter()
-        .filter(|it| chosen.has(&it.0))
-    {
+    let mut groups = there.some_groups();
+    groups.retain(|name, _| chosen.has(name));
+    let mut known = there.committed_at_once(&groups);
+    for (group, listed) in groups {
         if held.contains(&group) {
             continue;
         }
@@ -121,7 +120,8 @@ pub(super) fn wait_until_held(
             let starts = there.share_starts(&group).unwrap_or_default();
             starts.values().any(|it| topics.contains(it.topic.as_str()))
         } else {
-            let offsets = there.committed(&group).unwrap_or_default();
+            let ask = || there.committed(&group).unwrap_or_default();
+            let offsets = known.remove(&group).unwrap_or_else(ask);
             offsets.iter().any(|it| topics.contains(it.topic.as_str()))
         };
         while is_reader && !held.contains(&group) {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use chronik_client::{
-    BrokerVersions, ClientError, ClientResult, OrRefused, Target, call_coordinator, calls, check,
+    BrokerError, BrokerVersions, ClientError, ClientResult, OrRefused, Target, call_coordinator,
+    calls, check,
 };
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, IntoBTree, NodeId, PartitionIndex};
@@ -68,16 +69,28 @@ impl Cluster {
         let Some(topic) = topics.iter().find(|it| it.name.as_str() == OFFSETS_TOPIC) else {
             return Ok(Vec::new());
         };
-        let groups = group_of_each(topic.partitions.len());
-        for (partition, group) in topic.partitions.iter().zip(groups.values()) {
-            let what = &format!("list the groups of {OFFSETS_TOPIC} [{}]", partition.index.0);
-            let leader = partition
-                .leader
-                .ok_or_else(|| ClientError::cannot(what, "it has no leader"))?;
-            let answer = self
-                .client
-                .call(Target::Broker(leader), &calls::fetch_offsets(group, None))?;
-            check(answer.error_code, None, what)?;
+        let what =
+            |index: PartitionIndex| format!("list the groups of {OFFSETS_TOPIC} [{}]", index.0);
+        let mut by_leader: BTreeMap<_, (Vec<_>, Vec<_>)> = BTreeMap::new();
+        let groups = group_of_each(topic.partitions.len()).into_values();
+        for (partition, group) in topic.partitions.iter().zip(groups) {
+            let leaderless = || ClientError::cannot(what(partition.index), "it has no leader");
+            let leader = Target::Broker(partition.leader.ok_or_else(leaderless)?);
+            by_leader
+                .entry(leader)
+                .or_default()
+                .extend([(partition.index, group)]);
+        }
+        for (leader, (indexes, groups)) in by_leader {
+            let make = |it: &_| calls::fetch_offsets_of_groups(it, &groups, false);
+            let mut told = BTreeMap::new();
+            for call in self.client.by_versions(&leader, make)? {
+                told.extend(self.client.call(leader.clone(), &call)?);
+            }
+            for (index, group) in indexes.into_iter().zip(&groups) {
+                let code = (told.get(group)).map_or(BrokerError::LEFT_OUT.code, |it| it.error_code);
+                check(code, None, what(index))?;
+            }
         }
         Ok(topic
             .partitions

@@ -1,6 +1,8 @@
 //! Settings of topics and of groups, and those for all brokers.
 
-use chronik_admin::own_topics;
+use std::collections::BTreeMap;
+
+use chronik_admin::{AT_ONCE, own_topics};
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{ClientError, ClientResult, IfMissing, OrRefused, Target};
 use chronik_model::TopicName;
@@ -28,6 +30,14 @@ impl Owner<'_> {
         }
     }
 
+    fn name(&self) -> &str {
+        match self {
+            Self::Topic(name) => name.as_str(),
+            Self::Group(name) => name,
+            Self::AllBrokers => "",
+        }
+    }
+
     fn title(self) -> String {
         match self {
             Self::Topic(name) => format!("topic {name}"),
@@ -47,6 +57,25 @@ impl Cluster {
             let left_out = || ClientError::cannot(what, "the broker leaves them out");
             let values = answer.ok_or_else(left_out)?.or_refused(what)?;
             Ok((values.own, values.inherited))
+        })
+    }
+
+    /// [`Self::settings`] of many topics, or of many groups, in few requests. One that is refused is asked for again alone.
+    pub fn settings_of_each<'a>(
+        &'a mut self,
+        owners: &'a [Owner<'_>],
+    ) -> impl Iterator<Item = ClientResult<(Settings, Settings)>> {
+        let mut told = BTreeMap::new();
+        owners.iter().enumerate().map(move |(at, owner)| {
+            if at % AT_ONCE == 0 {
+                let some = owners.iter().skip(at).take(AT_ONCE).map(|it| it.resource());
+                let call = calls::describe_configs(&Vec::from_iter(some), &[]);
+                told = self.client.call(Target::Any, &call).unwrap_or_default();
+            }
+            match told.remove(owner.name()) {
+                Some(Ok(values)) => Ok((values.own, values.inherited)),
+                Some(Err(_)) | None => self.settings(*owner),
+            }
         })
     }
 
