@@ -208,7 +208,9 @@ def test_a_near_miss_is_no_default_of_the_brokers(run: Shell, setting: str):
     assert "did you mean" in run(f"config set --broker-default {setting}", 1)
 
 
-def test_a_preview_does_not_count_a_backfill_from_its_timestamps(run: Shell):
-    run("produce $T -f json", given=aged(30 * 24))
+@pytest.mark.parametrize("ages", [[30 * 24], [30 * 24, 20], [20, 30 * 24]])
+def test_a_preview_does_not_count_a_backfill_from_its_timestamps(run: Shell, ages: list[int]):
+    for hours in ages:
+        run("produce $T -f json", given=aged(hours))
     forecast = run.json("config set --topic $T retention.ms=1d --dry-run")
     assert 23 * HOUR_MS < forecast["expiring_by_ms"] - now_ms() <= 24 * HOUR_MS

@@ -417,6 +417,8 @@ pub struct RetentionPreview {
     pub bytes_expired_now: u64,
     /// Bytes of all segments.
     pub log_bytes: u64,
+    /// The latest time from which retention counts for any of them, in ms since 1970.
+    pub counted_from_ms: Option<i64>,
 }
 
 /// The answer to a [`PartitionOp`], or to a [`GroupRequest`].

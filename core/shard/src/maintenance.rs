@@ -160,6 +160,7 @@ impl Maintenance {
             expired: retention.preview(log, wall_ms),
             bytes_expired_now: present.map_or(0, |it| it.bytes),
             log_bytes: log.segments.iter().map(|segment| segment.bytes).sum(),
+            counted_from_ms: log.counted_from_ms(wall_ms),
         }))
     }
 

@@ -149,6 +149,9 @@ pub struct DryRun {
     /// The offsets that retention would delete in them. Earlier versions do not tell.
     #[serde(default)]
     pub deleted: Vec<DeletedRange>,
+    /// By topic, the latest time from which retention counts in them, in ms since 1970. That may be the arrival of a record.
+    #[serde(default)]
+    pub counted_from_ms: BTreeMap<String, i64>,
 }
 
 /// The offsets that one partition would lose.
@@ -198,6 +201,14 @@ pub struct DataEffect {
     pub compacted_bytes: u64,
     /// Partitions with too few replicas in sync for `acks=all`.
     pub refusing_partitions: u64,
+}
+
+impl DryRun {
+    /// Takes a time for [`DryRun::counted_from_ms`].
+    pub fn count_from(&mut self, topic: String, time_ms: i64) {
+        let latest = self.counted_from_ms.entry(topic).or_insert(time_ms);
+        *latest = time_ms.max(*latest);
+    }
 }
 
 impl DataEffect {

@@ -105,6 +105,8 @@ impl Forecast {
                 plan.partitions = (plan.partitions.saturating_sub(partitions)).saturating_add(own);
                 plan.effect.add(&theirs.effect);
                 plan.deleted.extend(theirs.deleted);
+                let times = theirs.counted_from_ms.into_iter();
+                times.for_each(|(topic, time_ms)| plan.count_from(topic, time_ms));
                 self.views
                     .extend(Some(theirs.keys).filter(|it| *it != plan.keys));
                 return;

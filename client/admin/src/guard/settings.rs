@@ -173,14 +173,10 @@ impl<'a> Case<'a> {
                 let newest_ms = times
                     .collect::<Option<Vec<_>>>()
                     .and_then(|it| it.into_iter().max());
-                let end = |it: &DeletedRange| (it.topic.clone(), it.partition, it.new_start);
-                let goes = |all: &DeletedRange| plan.deleted.iter().any(|it| end(it) == end(all));
-                let goes_at_once = topic.ranges(logs).iter().all(goes);
-                by_ms = newest_ms.zip(age_ms).map(|(at, age)| {
-                    // What is too old and yet stays counts from its arrival, which no broker tells.
-                    let is_backfill = !goes_at_once && at.saturating_add(age) <= now_ms();
-                    if is_backfill { now_ms() } else { at }.saturating_add(age)
-                });
+                // Brokers that do not tell this count from the timestamps alone.
+                let told_ms = plan.counted_from_ms.get(topic.name.as_str()).copied();
+                let from_ms = newest_ms.and_then(|it| told_ms.max(Some(it)));
+                by_ms = from_ms.zip(age_ms).map(|(at, age)| at.saturating_add(age));
                 last_ms.push(by_ms);
                 ranges.retain(|it| it.topic != topic.name.as_str());
                 ranges.extend(topic.ranges(logs));

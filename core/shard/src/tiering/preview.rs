@@ -29,6 +29,8 @@ pub(crate) fn preview_retention(
         expired: expired(other),
         bytes_expired_now: expired(own).map_or(0, |it| it.bytes),
         log_bytes,
+        counted_from_ms: (log.counted_from_ms(now_ms))
+            .max(head.has_records().then_some(head.all.newest_ms)),
     }
 }
 

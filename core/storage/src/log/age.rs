@@ -47,6 +47,13 @@ impl PartitionLog {
         segments.filter_map(|(it, end)| Some((it.base_offset..end, it.seen_ms?)))
     }
 
+    /// The latest time in ms from which retention counts for a segment, as seen at `now_ms`.
+    #[must_use]
+    pub fn counted_from_ms(&self, now_ms: i64) -> Option<i64> {
+        let times = self.segments.iter().filter_map(|it| it.newest_ms(now_ms));
+        times.max()
+    }
+
     /// Gives the segment that holds `offset` a date that was stored, unless that offset is gone.
     pub(crate) fn restore_arrival(&mut self, offset: Offset, seen_ms: i64) {
         let holder = self.segment_of(offset).map(|it| it.base_offset);

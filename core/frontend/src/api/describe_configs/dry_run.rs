@@ -81,7 +81,7 @@ pub(super) fn await_logs(
                 && let Some(Some(Answer::DryRun(dry_run))) = answers.get_mut(place)
             {
                 dry_run.effect.add(&effect(known, &preview));
-                dry_run.deleted.extend(deleted(context, known, &preview));
+                add_details(context, known, &preview, dry_run);
             }
         }
         reply(answers)
@@ -287,21 +287,24 @@ fn is_about_data(key: &str) -> bool {
     key.starts_with("retention.") || matches!(key, "cleanup.policy" | "min.insync.replicas")
 }
 
-/// The offsets that a partition would lose, if the client may know of its topic.
-fn deleted(
-    context: &Context<'_>,
-    known: Known,
-    preview: &RetentionPreview,
-) -> Option<DeletedRange> {
-    let expired = (preview.expired).filter(|it| known.changes_retention && it.bytes > 0)?;
-    let topic = context.view.image.topic(known.partition.topic_id)?;
-    let is_shown = context.has(DescribeConfigs, Resource::topic(topic.name.as_str()));
-    is_shown.then(|| DeletedRange {
-        topic: topic.name.to_string(),
+/// Adds the offsets that a partition would lose, and when its retention counts from, if the client may know of its topic.
+fn add_details(context: &Context<'_>, known: Known, preview: &RetentionPreview, to: &mut DryRun) {
+    let topic = context.view.image.topic(known.partition.topic_id);
+    let name = topic.map(|it| it.name.as_str());
+    let is_shown = |name: &&str| context.has(DescribeConfigs, Resource::topic(name));
+    let Some(name) = name.filter(|it| known.changes_retention && is_shown(it)) else {
+        return;
+    };
+    if let Some(time_ms) = preview.counted_from_ms {
+        to.count_from(name.to_owned(), time_ms);
+    }
+    let expired = preview.expired.filter(|it| it.bytes > 0);
+    to.deleted.extend(expired.map(|it| DeletedRange {
+        topic: name.to_owned(),
         partition: known.partition.partition.0,
-        start: expired.start.0.saturating_sub_unsigned(expired.offsets),
-        new_start: expired.start.0,
-    })
+        start: it.start.0.saturating_sub_unsigned(it.offsets),
+        new_start: it.start.0,
+    }));
 }
 
 /// The effect on one partition.
