@@ -1,6 +1,7 @@
 """Offsets, schema and producer ids, leader epochs and outcomes of transactions keep their meaning after a recovery."""
 
 import json
+import shutil
 import struct
 import subprocess
 from collections.abc import Callable
@@ -12,6 +13,7 @@ from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewTopic
 
 from backup.backups import orders, produce, read_snapshot, write_snapshot
+from cluster.members import recover
 from mirror.mirrors import Logs
 from remote.fake_s3 import URL, FakeS3, full, sound
 from remote.remotes import LAST_UPLOADED, configure, edge, remote, status_of, wait_trouble, wait_uploaded, with_bucket
@@ -37,6 +39,8 @@ URGENT = KEPT | {"local.retention.ms": "1"}
 # The end of what the bucket has of `write_long_transaction`.
 LONG_END = 191
 NOT_LEADER, NOT_ENOUGH_REPLICAS = 6, 19
+# That of `remote recover`.
+GAP = 2 * 10**9
 
 
 def tier_schemas(bootstrap: str, *more: str) -> None:
@@ -74,7 +78,7 @@ def test_no_offset_is_given_twice_in_three_recoveries(started, tmp_path, returns
         output_of(broker.bootstrap, "remote", "recover", tmp_path)
         for topic, uploaded in (("plain", 0), ("orders", 100)):
             produce(broker.bootstrap, topic, orders(0, 1))
-            assert Logs(broker).offset(topic, LATEST) == uploaded + number * 10**9 + 1
+            assert Logs(broker).offset(topic, LATEST) == uploaded + number * GAP + 1
 
 
 def test_a_recovered_cluster_takes_no_record_before_a_catalog_has_its_gap(started, store: FakeS3):
@@ -107,7 +111,27 @@ def test_a_recovered_cluster_takes_no_record_before_a_catalog_has_its_gap(starte
     broker = started(URL)
     output_of(broker.bootstrap, "remote", "recover", URL)
     produce(broker.bootstrap, "plain", orders(0, 1))
-    assert Logs(broker).offset("plain", LATEST) == 2 * 10**9 + 1
+    assert Logs(broker).offset("plain", LATEST) == 2 * GAP + 1
+
+
+def test_a_recovery_leaves_its_gap_behind_one_that_no_catalog_has(cluster: Cluster, started, tmp_path):
+    bucket, behind = tmp_path / "bucket", tmp_path / "behind"
+    cluster.start(with_bucket(bucket)).create_topic("orders", 1, KEPT | {"min.insync.replicas": "1"})
+    upload(cluster.bootstrap, 0)
+    cluster.kill9()
+    shutil.copytree(bucket, behind)
+    survivor = cluster.node(1)
+    assert recover(survivor, "--accept-data-loss").returncode == 0
+    survivor.start()
+    produce(survivor.bootstrap, "orders", orders(0, 1))
+    lost = Logs(survivor).offset("orders", LATEST)
+    survivor.kill9()
+
+    new = started(behind)
+    output_of(new.bootstrap, "remote", "recover", behind, "--replicas", "1")
+    produce(new.bootstrap, "orders", orders(0, 1))
+
+    assert Logs(new).offset("orders", LATEST) > lost > 10**9
 
 
 # A leader writes a gap for 158 days in one step. The recovery adds more than one day.
@@ -131,7 +155,7 @@ def test_a_recovery_leaves_its_gap_behind_a_long_one_of_a_restore(started, tmp_p
     output_of(new.bootstrap, "remote", "recover", bucket)
     produce(new.bootstrap, "plain", orders(0, 1))
 
-    assert Logs(new).offset("plain", LATEST) == end + 10**9
+    assert Logs(new).offset("plain", LATEST) == end + GAP
 
 
 def test_records_come_back_with_their_schemas(started, tmp_path):

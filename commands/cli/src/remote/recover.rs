@@ -56,7 +56,8 @@ pub struct RecoverArgs {
     #[arg(long)]
     take_over: bool,
     /// Leave so many offsets of each partition unused, so that an offset of a lost record names no new one.
-    #[arg(long, default_value_t = OFFSET_GAP, value_name = "OFFSETS", value_parser = clap::value_parser!(i32).range(0..=1 << 30))]
+    // The lost cluster may itself have left a gap that no catalog has yet.
+    #[arg(long, default_value_t = 2 * OFFSET_GAP, value_name = "OFFSETS", value_parser = clap::value_parser!(i32).range(0..))]
     skip: i32,
 }
 
