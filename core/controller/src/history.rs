@@ -32,7 +32,7 @@ pub enum Event {
     Election(Election),
     /// A broker was registered, fenced or unfenced at this time, in ms since 1970.
     Broker(NodeId, i64),
-    /// Expiry on the controller's node has come to this time, in ms since 1970.
+    /// Expiry on the controller's node has come to this time, in ms since 1970. Level 4.
     Expiry(i64),
 }
 
@@ -137,27 +137,26 @@ impl Encode<Writer<'_>> for Event {
         match self {
             Self::Election(election) => election.write(out),
             Self::Broker(node_id, at_ms) => ((at_ms, BROKER), node_id).write(out),
-            // Every feature version keeps the time of a broker, whatever its id.
-            Self::Expiry(at_ms) => Self::Broker(NOBODY, *at_ms).write(out),
+            Self::Expiry(at_ms) => (at_ms, EXPIRY).write(out),
         }
     }
 }
 
 impl Decode<Reader<'_>> for Event {
     fn read(input: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        if input.rest().get(size_of::<i64>()) != Some(&BROKER) {
+        if !matches!(input.rest().get(size_of::<i64>()), Some(&(BROKER | EXPIRY))) {
             return input.read().map(Self::Election);
         }
-        let (at_ms, _kind): (i64, u8) = input.read()?;
         Ok(match input.read()? {
-            NOBODY => Self::Expiry(at_ms),
-            node_id => Self::Broker(node_id, at_ms),
+            (at_ms, EXPIRY) => Self::Expiry(at_ms),
+            (at_ms, _) => Self::Broker(input.read()?, at_ms),
         })
     }
 }
 
-/// Stands behind the time, where an election has the kind of its office.
+/// These stand behind the time, where an election has the kind of its office.
 const BROKER: u8 = 0;
+const EXPIRY: u8 = 3;
 const NOBODY: NodeId = NodeId(-1);
 
 #[cfg(test)]

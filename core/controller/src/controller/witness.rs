@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_model::{ClusterTime, Mono, NodeId, Now};
+use chronik_model::{ClusterTime, Form, Mono, NodeId, Now};
 
 use crate::cause::Cause;
 use crate::controller_io::ControllerInput;
@@ -80,7 +80,9 @@ impl Witness {
         let latest = self.expiry.map(|it| it.at(now.mono)).max(recorded);
         let time_ms = latest.map_or(now.wall_ms, |it| it.min(now.wall_ms));
         let is_due = recorded.is_none_or(|it| it.abs_diff(time_ms) >= EXPIRY_STEP_MS);
-        (self.records_expiry && is_due).then_some(MetadataRecord::Happened(Event::Expiry(time_ms)))
+        let is_known = Form::Field("expiry time").level() <= image.level();
+        (self.records_expiry && is_due && is_known)
+            .then_some(MetadataRecord::Happened(Event::Expiry(time_ms)))
     }
 
     /// The events of records that are about to be replayed on `image`.

@@ -48,7 +48,7 @@ impl Form<'_> {
             // Level 4, which is not released.
             Self::Field("continued offset" | "replica limit") => FOUR,
             Self::Field("deleted producers") | Self::Key("chronik.coordinator.skip.until.ms") => FOUR,
-            Self::Field("group topics") => FOUR,
+            Self::Field("expiry time" | "group topics") => FOUR,
             Self::JournalOperation(18) | Self::File("checkpoint", 7) => FOUR,
             Self::Field("offset gap" | "share states") => FOUR,
             Self::Field("share extension") | Self::Tag(78, 10_001) | Self::Tag(85, 10_003) => FOUR,
@@ -145,6 +145,7 @@ mod tests {
     const FIELDS: &[&str] = &[
         "continued offset",
         "deleted producers",
+        "expiry time",
         "group topics",
         "handed over",
         "offset gap",
