@@ -141,6 +141,13 @@ def test_a_tombstone_is_null_and_headers_are_shown(run: Shell):
     assert shown("-f headers")[1] == "b -> 1  why=gone"
 
 
+def test_blank_lines_are_no_records_with_a_key_separator(run: Shell):
+    run("produce $T -p 1 -K :", given="a:1\n\n \r\nb:2\n\n")
+    # A line that has the separator is a record.
+    run("produce $T -p 1 -K ' '", given="\n \n")
+    assert [it.split("Z  ")[1] for it in run("consume $T -p 1 -b -e").splitlines()] == ["a -> 1", "b -> 2", " -> "]
+
+
 def test_produce_tells_of_a_new_topic_and_of_the_line_that_fails(run: Shell):
     assert [run("produce $T-typo hi") for _ in range(2)] == [f"created topic {run.topic}-typo\n", ""]
     assert "That is line 3;" in run("produce $T -K =", 1, f"a=a\nd=b\na={'x' * 2_000_000}\nd=c\n")

@@ -5,14 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use chronik_client::{Client, ClientError, ClientResult, list_offset};
+use chronik_client::{Client, ClientError, ClientResult, LogMark, Unanswered, list_offsets};
 use chronik_client_core::calls::{self, EARLIEST, LATEST, PartitionName, ReadLimit, Topic};
 use chronik_client_core::{Call, Target};
-use chronik_model::codec::field::Field;
-use chronik_model::gap::{GAPS_TAG, Gap};
-use chronik_model::{IntoBTree, LeaderEpoch, NodeId, PartitionIndex, TopicName};
+use chronik_model::gap::Gap;
+use chronik_model::{IntoBTree, LeaderEpoch, NodeId};
 
-const PARTITIONS_PER_REQUEST: usize = 10_000;
 /// ListOffsets for the record with the largest timestamp (KIP-734).
 const MAX_TIMESTAMP: i64 = -3;
 
@@ -61,18 +59,19 @@ impl Brokers {
         logs.into_btree()
     }
 
-    /// It follows leaders that have moved, until the first does not answer. It does not wait for a partition without a leader.
+    /// It follows leaders that have moved, unless one of them does not answer. It does not wait for a partition without a leader.
     pub(crate) fn logs_with_retries(&mut self, client: &mut Client, leaders: &Leaders) -> Logs {
         let mut logs = self.logs(client, leaders);
-        for (name, leader) in leaders {
-            if leader.is_none() || logs.contains_key(name) {
-                continue;
-            }
-            let mut offset = |time| list_offset(client, &name.0, name.1, time).map(|it| it.0);
-            let Ok(log) = offset(EARLIEST).and_then(|start| Ok(start..offset(LATEST)?)) else {
-                break;
-            };
-            logs.insert(name.clone(), log);
+        let lacking = leaders
+            .iter()
+            .filter(|it| it.1.is_some() && !logs.contains_key(it.0));
+        let lacking = Vec::from_iter(lacking.map(|it| it.0.clone()));
+        let mut offsets = |time| list_offsets(client, &lacking, LogMark::uncommitted(time));
+        if let Ok(starts) = offsets(EARLIEST)
+            && let Ok(ends) = offsets(LATEST)
+        {
+            let both = starts.into_iter().zip(ends.into_values());
+            logs.extend(both.map(|((name, start), end)| (name, start.0..end.0)));
         }
         logs
     }
@@ -111,49 +110,52 @@ impl Brokers {
             return None;
         }
         let answer = ask(Target::Broker(node));
-        if !matches!(
-            answer,
-            Ok(_) | Err(ClientError::Unsupported { .. } | ClientError::Refused { .. })
-        ) {
-            self.silent.insert(node);
+        if let Err(error) = &answer {
+            self.note(node, error);
         }
         answer.ok()
     }
 
+    fn note(&mut self, node: NodeId, error: &ClientError) {
+        if !matches!(
+            error,
+            ClientError::Unsupported { .. } | ClientError::Refused { .. }
+        ) {
+            self.silent.insert(node);
+        }
+    }
+
     /// The offsets for `time`, each with its timestamp.
-    pub(crate) fn offsets(
+    fn offsets(
         &mut self,
         client: &mut Client,
         leaders: &Leaders,
         time: i64,
     ) -> BTreeMap<PartitionName, (i64, i64)> {
-        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
-        for (name, leader) in leaders {
-            if let Some(leader) = leader {
-                let asked = (name.clone(), LeaderEpoch::NONE);
-                by_leader.entry(*leader).or_default().push(asked);
-            }
-        }
-        let mut topics = Vec::new();
-        for (leader, partitions) in by_leader {
-            for part in partitions.chunks(PARTITIONS_PER_REQUEST) {
-                let call = calls::list_offsets(part, time, ReadLimit::HighWatermark);
-                let answer = self.call(client, leader, call.request());
-                topics.extend(answer.into_iter().flat_map(|it| it.topics));
-            }
-        }
+        let routed = leaders.iter().filter_map(|(name, leader)| {
+            let leader = leader.filter(|it| !self.silent.contains(it))?;
+            Some((name.clone(), Target::Broker(leader)))
+        });
+        let routed = Vec::from_iter(routed);
+        let answers = client.call_leaders(&routed, |names| {
+            let asked = Vec::from_iter(names.iter().map(|it| (it.clone(), LeaderEpoch::NONE)));
+            vec![calls::describe_offsets(
+                &asked,
+                time,
+                ReadLimit::HighWatermark,
+            )]
+        });
         let mut found = BTreeMap::new();
-        for topic in topics {
-            let Ok(name) = TopicName::new(topic.name.as_str()) else {
-                continue;
-            };
-            for it in topic.partitions.iter().filter(|it| it.error_code == 0) {
-                let partition = (name.clone(), PartitionIndex(it.partition_index));
-                let tagged = it.unknown_tagged_fields.get(&GAPS_TAG);
-                if let Some(gaps) = tagged.and_then(|it| <Vec<Gap> as Field>::decode(it).ok()) {
-                    self.gaps.insert(partition.clone(), gaps);
+        for ((name, leader), answer) in routed.into_iter().zip(answers) {
+            match (answer.map(|mut it| it.pop()), leader) {
+                (Ok(Some(told)), _) => {
+                    found.insert(name.clone(), (told.offset.0, told.timestamp_ms));
+                    if !told.gaps.is_empty() {
+                        self.gaps.insert(name, told.gaps);
+                    }
                 }
-                found.insert(partition, (it.offset, it.timestamp));
+                (Err(Unanswered::Failed(error)), Target::Broker(node)) => self.note(node, &error),
+                _ => {}
             }
         }
         found

@@ -9,7 +9,6 @@ pub mod features;
 pub mod findings;
 pub mod groups;
 pub mod guard;
-mod known_offsets;
 pub mod own_topics;
 pub mod partitions;
 pub mod queues;

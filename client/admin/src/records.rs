@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::{Client, ClientError, ClientResult, now_ms};
+use chronik_client::{Client, ClientError, ClientResult, Isolation, KnownOffsets, now_ms};
 use chronik_client_core::calls::{self, EARLIEST, LATEST, PartitionName};
 use chronik_model::words::count;
 use chronik_model::{ErrorCode, IntoBTree, Offset, TopicName, calendar};
@@ -11,7 +11,6 @@ use serde::Serialize;
 
 use super::configs::{self, ConfigResource};
 use super::groups::{Readers, ResetTo, TopicSelection, Unread};
-use crate::known_offsets::KnownOffsets;
 
 /// What would be deleted. Its offsets are fixed, so records that arrive later stay.
 #[derive(Debug, Serialize)]
@@ -42,7 +41,7 @@ impl Deletion {
         before: ResetTo,
     ) -> ClientResult<Self> {
         let names = TopicSelection::resolve(client, topics)?;
-        let mut known = KnownOffsets::of_partitions(client, &names)?;
+        let mut known = KnownOffsets::new(names.clone(), Isolation::ReadUncommitted);
         let (mut partitions, now_ms) = (Vec::new(), now_ms());
         // A local time, a wrong year or a finer unit would delete everything.
         if matches!(before, ResetTo::Time(time_ms) if time_ms > now_ms) {
@@ -52,7 +51,7 @@ impl Deletion {
             )));
         }
         for (topic, index) in &names {
-            let mut offset_at = |time_ms| known.require(client, (topic, *index), time_ms);
+            let mut offset_at = |time_ms| known.get(client, (topic, *index), time_ms);
             let (start, end) = (offset_at(EARLIEST)?, offset_at(LATEST)?);
             if matches!(before, ResetTo::Offset(offset) if offset > end) {
                 return Err(ClientError::Usage(format!(

@@ -1,6 +1,8 @@
 //! The tables that nodes write of topics: having one commit, also before a change that would cost it rows.
 
-use chronik_client::{Client, ClientError, ClientResult, Isolation, list_offset_as, plain, system};
+use chronik_client::{
+    Client, ClientError, ClientResult, Isolation, LogMark, list_offsets, plain, system,
+};
 use chronik_client_core::calls::{self, ConfigResource, EARLIEST, IfMissing, LATEST};
 use chronik_model::config::{Layers, TopicConfig, TopicTable};
 use chronik_model::table::TableChange;
@@ -216,18 +218,20 @@ impl EnabledTable {
     fn offsets(
         &self,
         client: &mut Client,
-        (mark, isolation): (i64, Isolation),
+        (timestamp, isolation): (i64, Isolation),
     ) -> ClientResult<Vec<i64>> {
         client.forget_topic(&self.topic);
         let partitions = client.topic(&self.topic, IfMissing::Fail)?.partitions;
-        let mut offsets = BTreeMap::new();
-        for index in partitions.iter().map(|it| it.index) {
-            offsets.insert(
-                index,
-                list_offset_as(client, &self.topic, index, mark, isolation)?.0,
-            );
-        }
-        Ok(offsets.into_values().collect())
+        let names = Vec::from_iter(partitions.iter().map(|it| (self.topic.clone(), it.index)));
+        let offsets = list_offsets(
+            client,
+            &names,
+            LogMark {
+                timestamp,
+                isolation,
+            },
+        )?;
+        Ok(offsets.into_values().map(|it| it.0).collect())
     }
 }
 

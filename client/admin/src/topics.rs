@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client::{Client, ClientError, ClientResult, KeyValue, parse_setting};
+use chronik_client::{
+    Client, ClientError, ClientResult, Isolation, KeyValue, KnownOffsets, parse_setting,
+};
 use chronik_client_core::calls::{
     self, EARLIEST, IfMissing, LATEST, Topic, TopicLayout, wire_name,
 };
@@ -19,7 +21,6 @@ use super::records::Deletion;
 use super::{Outcomes, outcome};
 use crate::batches::{Results, after, has_moved, in_order, send_all};
 use crate::brokers::leaders_of;
-use crate::known_offsets::KnownOffsets;
 use crate::tables::{EnabledTable, flush_before};
 
 /// What a new topic is like.
@@ -197,15 +198,18 @@ pub struct Log {
 /// Those of [`chronik_client::list_offset`].
 pub fn logs(client: &mut Client, topics: &[Topic]) -> ClientResult<Vec<Vec<Log>>> {
     let sizes = sizes(client, &Vec::from_iter(topics));
-    let mut known = KnownOffsets::of(leaders_of(topics));
+    let led = leaders_of(topics)
+        .into_iter()
+        .filter_map(|(name, leader)| leader.map(|_| name));
+    let mut known = KnownOffsets::new(led.collect(), Isolation::ReadUncommitted);
     let mut all = Vec::with_capacity(topics.len());
     for (topic, sizes) in topics.iter().zip(sizes) {
         let mut logs = Vec::with_capacity(topic.partitions.len());
         for (partition, bytes) in topic.partitions.iter().zip(sizes) {
             let (mut log, name) = (Log::default(), (&topic.name, partition.index));
             if partition.leader.is_some() {
-                log.start = Some(known.require(client, name, EARLIEST)?.0);
-                log.end = Some(known.require(client, name, LATEST)?.0);
+                log.start = Some(known.get(client, name, EARLIEST)?.0);
+                log.end = Some(known.get(client, name, LATEST)?.0);
                 log.bytes = bytes;
             }
             logs.push(log);

@@ -81,17 +81,32 @@ impl<T: Transport> KafkaClient<T> {
         target: &Target,
         work: impl AsyncFnOnce(&mut T::Pooled) -> Result<R, T::Error>,
     ) -> Result<R, T::Error> {
-        self.routes.borrow_mut().answered_last = None;
-        let pooled = Box::pin(self.acquire(target)).await;
-        let mut pooled = pooled.inspect_err(|_| self.forget(target))?;
+        let mut pooled = self.acquire(target).await?;
         let result = work(&mut pooled).await;
-        self.transport.release(pooled, result.is_err());
-        if result.is_err() {
+        self.release(target, pooled, result.is_err());
+        result
+    }
+
+    /// The connection to a target, for a caller that uses several at once.
+    pub async fn acquire(&self, target: &Target) -> Result<T::Pooled, T::Error> {
+        self.routes.borrow_mut().answered_last = None;
+        let pooled = Box::pin(self.connect(target)).await;
+        pooled.inspect_err(|_| self.forget(target))
+    }
+
+    /// Gives back what [`Self::acquire`] has returned. After a failure the next call looks for the target anew.
+    pub fn release(&self, target: &Target, pooled: T::Pooled, has_failed: bool) {
+        self.transport.release(pooled, has_failed);
+        if has_failed {
             self.forget(target);
         } else if let Target::Broker(node) = target {
-            self.routes.borrow_mut().answered_last = Some(*node);
+            self.note_refusal(*node);
         }
-        result
+    }
+
+    /// If a topic is forgotten before the next call, this broker is asked for its leaders.
+    pub fn note_refusal(&self, node: NodeId) {
+        self.routes.borrow_mut().answered_last = Some(node);
     }
 
     /// Sends a call again for up to `timeout` while its outcome `is_retriable`, and looks for the target anew each time. Returns the
@@ -306,7 +321,7 @@ impl<T: Transport> KafkaClient<T> {
         self.metadata(Some(&[]), IfMissing::Fail).await
     }
 
-    async fn acquire(&self, target: &Target) -> Result<T::Pooled, T::Error> {
+    async fn connect(&self, target: &Target) -> Result<T::Pooled, T::Error> {
         let node = self.locate(target).await?;
         self.transport.acquire(node, &self.known_brokers()).await
     }

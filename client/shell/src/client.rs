@@ -1,19 +1,19 @@
 //! The client for code that may block: it drives each call to its end, and waits for topics and leaders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use chronik_client_core::calls::{ByPartition, IfMissing, PartitionName, Topic};
+use chronik_client_core::calls::{IfMissing, Topic};
 use chronik_client_core::{
-    BrokerAddress, BrokerError, BrokerVersions, Call, Exchange, KafkaClient, PendingCall,
-    RouteError, Target, is_transient, is_unknown_topic,
+    BrokerAddress, BrokerVersions, Call, Exchange, KafkaClient, PendingCall, RouteError, Target,
+    is_transient, is_unknown_topic,
 };
 use chronik_executor::block_on;
 use chronik_model::{NodeId, PartitionIndex, TopicName};
 use chronik_protocol::api::Api;
 use chronik_status::ClusterStatus;
 
-use crate::connection::{Connection, read_body};
+use crate::connection::{Connection, InFlight, Pipeline, read_body};
 use crate::error::{ClientError, ClientResult, check};
 use crate::login::Login;
 use crate::retry::Retry;
@@ -75,6 +75,21 @@ impl Client {
         let call = PendingCall::new(request, read_body);
         self.with_connection(&target, &mut |it| it.carry(&call, timeout))?;
         Ok(call.into_answer())
+    }
+
+    /// Sends each call once, without waiting for the answers before it. Those of one target are carried out in their order.
+    /// When a connection fails, all its calls without an answer have that error.
+    pub fn call_all<C: Call>(
+        &mut self,
+        calls: &[(Target, C)],
+        most: InFlight,
+    ) -> Vec<ClientResult<C::Answer>> {
+        let pending = Vec::from_iter(calls.iter().map(|it| PendingCall::new(&it.1, read_body)));
+        let exchanges =
+            (calls.iter().zip(&pending)).map(|(it, call)| (&it.0, call as &dyn Exchange));
+        let outcomes = self.exchange_all(&Vec::from_iter(exchanges), most);
+        let answers = outcomes.into_iter().zip(pending);
+        Vec::from_iter(answers.map(|(outcome, call)| outcome.map(|()| call.into_answer())))
     }
 
     /// Calls again for up to [`Self::timeout`] while the outcome `is_retriable`, and looks for the target anew each time.
@@ -253,39 +268,9 @@ impl Client {
         })?
     }
 
-    /// Sends each leader one call about its partitions, and all of them again while the error `may_pass`. A refusal says
-    /// "cannot `what` TOPIC \[INDEX\]".
-    pub fn ask_leaders<T, C: Call<Answer = ByPartition<T>>>(
-        &mut self,
-        partitions: &[PartitionName],
-        what: &str,
-        may_pass: fn(&ClientError) -> bool,
-        call: impl Fn(&[PartitionName]) -> C,
-    ) -> ClientResult<BTreeMap<PartitionName, T>> {
-        Retry::within(self.timeout()).run(may_pass, |is_repeat| {
-            for (topic, _) in partitions.iter().filter(|_| is_repeat) {
-                self.forget_topic(topic);
-            }
-            let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
-            for name in partitions {
-                let leader = self.leader(&name.0, name.1)?;
-                by_leader.entry(leader).or_default().push(name.clone());
-            }
-            let mut answers = BTreeMap::new();
-            for (leader, names) in by_leader {
-                answers.extend(self.call(Target::Broker(leader), &call(&names))?);
-            }
-            let checked = partitions.iter().map(|name @ (topic, index)| {
-                let refused = |code| {
-                    ClientError::refused(format!("{what} {topic} [{}]", index.0), code, None)
-                };
-                let answer = answers
-                    .remove(name)
-                    .unwrap_or(Err(BrokerError::LEFT_OUT.code));
-                Ok((name.clone(), answer.map_err(refused)?))
-            });
-            checked.collect()
-        })
+    /// See [`KafkaClient::note_refusal`].
+    pub(crate) fn note_refusal(&self, node: NodeId) {
+        self.0.note_refusal(node);
     }
 
     /// Asks in one request for those of these topics that are not in memory.
@@ -321,6 +306,48 @@ impl Client {
 
     fn exchange_with_any(&self, call: &dyn Exchange) -> ClientResult<()> {
         block_on(self.0.exchange_with_any(call))
+    }
+
+    fn exchange_all(
+        &self,
+        calls: &[(&Target, &dyn Exchange)],
+        most: InFlight,
+    ) -> Vec<ClientResult<()>> {
+        let mut by_target: BTreeMap<&Target, Vec<usize>> = BTreeMap::new();
+        for (at, (target, _)) in calls.iter().enumerate() {
+            by_target.entry(target).or_default().push(at);
+        }
+        let mut outcomes = vec![Ok(()); calls.len()];
+        let mut fail = |places: &[usize], error: ClientError| {
+            for at in places {
+                outcomes[*at] = Err(error.clone());
+            }
+        };
+        let mut open = VecDeque::new();
+        for (target, places) in &by_target {
+            let own = Vec::from_iter(places.iter().map(|at| calls[*at].1));
+            let mut pipeline = Pipeline::new(own, most, self.timeout());
+            match block_on(self.0.acquire(target)) {
+                Ok(mut pooled) => {
+                    let sent = pipeline.send(&mut pooled.1);
+                    open.push_back((target, places, pooled, pipeline, sent));
+                }
+                Err(error) => fail(places, error),
+            }
+        }
+        while let Some((target, places, mut pooled, mut pipeline, sent)) = open.pop_front() {
+            let received = sent.and_then(|()| pipeline.receive(&mut pooled.1));
+            if received.is_ok() && !pipeline.is_done() {
+                let sent = pipeline.send(&mut pooled.1);
+                open.push_back((target, places, pooled, pipeline, sent));
+                continue;
+            }
+            self.0.release(target, pooled, received.is_err());
+            if let Err(error) = received {
+                fail(&places[pipeline.answered()..], error);
+            }
+        }
+        outcomes
     }
 
     fn on_connection<T>(

@@ -1,6 +1,7 @@
 //! One connection to one broker: frames with deadlines and limits, versions agreed on at the start.
 
 mod entry;
+mod pipeline;
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
@@ -22,6 +23,8 @@ use crate::stream::Stream;
 use crate::system;
 pub use entry::Opened;
 use entry::SpeaksTls;
+pub use pipeline::InFlight;
+pub(crate) use pipeline::Pipeline;
 
 /// A connection that knows which versions its broker speaks.
 #[derive(Debug)]
@@ -39,6 +42,8 @@ pub struct Connection {
     renewal: Option<Instant>,
     /// A quota is used up: the broker reads no request until then.
     throttled: Option<Instant>,
+    /// Of the requests that a [`Pipeline`] has had answered since the last throttle.
+    unthrottled_bytes: usize,
 }
 
 /// Brokers close what was idle for longer, and mean nothing by it: Kafka's default `connections.max.idle.ms`.
@@ -56,6 +61,7 @@ impl Connection {
             is_served: false,
             renewal: None,
             throttled: None,
+            unthrottled_bytes: 0,
         }
     }
 
@@ -148,17 +154,24 @@ impl Connection {
         key: i16,
         version: i16,
     ) -> ClientResult<Bytes> {
-        let answer = match answer {
-            Err(lost @ ClientError::Lost { .. }) if !self.is_served => {
-                return Err(self.lacks_login().unwrap_or(lost));
-            }
-            answer => answer?,
-        };
+        let answer = answer.map_err(|error| self.explained(error))?;
         self.is_served |= key != ApiVersionsRequest::KEY;
         let ms = ApiKey::from_i16(key).and_then(|key| throttle_time(&answer, key, version));
         let delay = ms.and_then(|ms| u64::try_from(ms).ok().map(Duration::from_millis));
         self.throttled = delay.map(|delay| system::now() + delay.min(LONGEST_THROTTLE));
         Ok(answer)
+    }
+
+    /// A connection that is lost before its first answer may lack a login.
+    fn explained(&self, error: ClientError) -> ClientError {
+        match matches!(error, ClientError::Lost { .. }) && !self.is_served {
+            true => self.lacks_login().unwrap_or(error),
+            false => error,
+        }
+    }
+
+    fn is_throttled(&self) -> bool {
+        self.throttled.is_some_and(|until| until > system::now())
     }
 
     /// Sends a request that the broker does not answer: Produce with acks=0.
@@ -206,7 +219,7 @@ impl Connection {
     ) -> ClientResult<Bytes> {
         let deadline = system::now() + timeout;
         self.write_body(api.key, version, body, deadline)
-            .and_then(|()| self.read_answer(deadline))
+            .and_then(|()| self.read_answer(self.correlation_id, deadline))
             .map_err(|error| self.broken(api, &error, timeout))
     }
 
@@ -260,9 +273,9 @@ impl Connection {
     }
 
     /// The answer from its header on.
-    fn read_answer(&mut self, deadline: Instant) -> io::Result<Bytes> {
+    fn read_answer(&mut self, correlation_id: i32, deadline: Instant) -> io::Result<Bytes> {
         let frame = read_frame(self.stream.until(deadline))?;
-        if frame.starts_with(&self.correlation_id.to_be_bytes()) {
+        if frame.starts_with(&correlation_id.to_be_bytes()) {
             Ok(frame)
         } else {
             Err(invalid("it belongs to another request"))

@@ -265,6 +265,33 @@ impl ClientError {
     }
 }
 
+/// One failed request stands for all its partitions. An [`io::Error`] keeps its kind and its words.
+impl Clone for ClientError {
+    #[rustfmt::skip]
+    fn clone(&self) -> Self {
+        let copy = |error: &io::Error| io::Error::new(error.kind(), error.to_string());
+        match self {
+            Self::Usage(text) => Self::Usage(text.clone()),
+            Self::No(text) => Self::No(text.clone()),
+            Self::Unreachable { brokers, reason, next } =>
+                Self::Unreachable { brokers: brokers.clone(), reason: reason.clone(), next: next.clone() },
+            Self::Connect { address, reason } => Self::Connect { address: address.clone(), reason: reason.clone() },
+            Self::Login { address, why } => Self::Login { address: address.clone(), why: why.clone() },
+            Self::Lost { address, api, reason, changes } =>
+                Self::Lost { address: address.clone(), api, reason: reason.clone(), changes: *changes },
+            Self::TimedOut { address, api, seconds } => Self::TimedOut { address: address.clone(), api, seconds: *seconds },
+            Self::Unsupported { address, api, theirs, ours } =>
+                Self::Unsupported { address: address.clone(), api, theirs: theirs.clone(), ours: ours.clone() },
+            Self::Malformed { address, api, reason } => Self::Malformed { address: address.clone(), api, reason: reason.clone() },
+            Self::Refused { what, why, code, next } =>
+                Self::Refused { what: what.clone(), why: why.clone(), code: *code, next: next.clone() },
+            Self::Several { first, more } => Self::Several { first: first.clone(), more: *more },
+            Self::Input(error) => Self::Input(copy(error)),
+            Self::Output(error) => Self::Output(copy(error)),
+        }
+    }
+}
+
 /// Turns the error code of an answer into a refusal. `what` ends the word "cannot".
 ///
 /// # Errors

@@ -10,6 +10,7 @@ mod client;
 mod connection;
 mod coordinator;
 mod error;
+mod leaders;
 mod login;
 mod member;
 mod offsets;
@@ -36,18 +37,21 @@ pub use chronik_client_core::calls::{
     self, EARLIEST, IfMissing, LATEST, Partition, Topic, aborted_in, wire_group, wire_name,
 };
 pub use chronik_client_core::{
-    Answer, BrokerAddress, BrokerError, BrokerVersions, Call, ErrorClass, Target, is_transient,
-    is_unknown_topic,
+    AheadLimits, Answer, BrokerAddress, BrokerError, BrokerVersions, Call, ErrorClass, ReadAhead,
+    Target, Upcoming, is_transient, is_unknown_topic,
 };
 pub use chronik_model::batch::Aborted;
 pub use chronik_protocol::api::{Api, Versions};
 pub use client::{Client, no_such_partition};
-pub use connection::{Connection, Opened};
+pub use connection::{Connection, InFlight, Opened};
 pub use coordinator::{assigned_partitions, call_coordinator};
 pub use error::{ClientError, ClientResult, OrRefused, check};
+pub use leaders::Unanswered;
 pub use login::{Login, LoginArgs, RegistryLogin, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};
 pub use member::{Member, Standing};
-pub use offsets::{ListedOffsets, LogMark, list_offset, list_offset_as, offsets_at_once};
+pub use offsets::{
+    KnownOffsets, LogMark, list_offset, list_offset_as, list_offsets, offsets_at_once,
+};
 pub use output::{plain, plain_json, quoted, record_fields, record_json};
 pub use reader::{Fetched, Reader};
 pub use retry::Retry;

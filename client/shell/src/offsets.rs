@@ -1,14 +1,16 @@
 //! Offsets of partitions, from their leaders.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 
-use chronik_client_core::calls::{self, ByPartition, Partition, PartitionName, ReadLimit};
+use chronik_client_core::calls::{self, ByPartition, PartitionName, ReadLimit};
 use chronik_client_core::{Call, Target};
-use chronik_model::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicName};
+use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicName};
 
 use crate::args::Isolation;
 use crate::client::Client;
 use crate::error::{ClientError, ClientResult};
+use crate::leaders::Unanswered;
 
 /// A place in a log, which its leader turns into an offset.
 #[derive(Debug, Clone, Copy)]
@@ -19,8 +21,14 @@ pub struct LogMark {
     pub isolation: Isolation,
 }
 
-/// The offsets that a leader has told, and the error codes of the other partitions that it has answered for.
-pub type ListedOffsets = Vec<(PartitionIndex, Result<Offset, i16>)>;
+/// The offsets of some partitions, for a command that goes through them one by one. The first question about a time is asked
+/// for all of them.
+#[derive(Debug)]
+pub struct KnownOffsets {
+    partitions: Vec<PartitionName>,
+    isolation: Isolation,
+    by_time: BTreeMap<i64, BTreeMap<PartitionName, Offset>>,
+}
 
 impl LogMark {
     /// The mark for a reader of committed records.
@@ -42,33 +50,76 @@ impl LogMark {
     }
 
     /// The call for partitions of one leader.
-    pub fn call(
-        self,
-        partitions: impl Iterator<Item = PartitionName>,
-    ) -> impl Call<Answer = ByPartition<Offset>> {
+    fn call(self, partitions: &[PartitionName]) -> impl Call<Answer = ByPartition<Offset>> + use<> {
         let limit = match self.isolation {
             Isolation::ReadCommitted => ReadLimit::LastStable,
             Isolation::ReadUncommitted => ReadLimit::HighWatermark,
         };
-        let asked = Vec::from_iter(partitions.map(|it| (it, LeaderEpoch::NONE)));
+        let asked = Vec::from_iter(partitions.iter().map(|it| (it.clone(), LeaderEpoch::NONE)));
         calls::list_offsets(&asked, self.timestamp, limit)
     }
+}
 
-    /// Asks one leader, once.
+impl KnownOffsets {
+    /// Asks nothing yet.
+    #[must_use]
+    pub const fn new(partitions: Vec<PartitionName>, isolation: Isolation) -> Self {
+        Self {
+            partitions,
+            isolation,
+            by_time: BTreeMap::new(),
+        }
+    }
+
+    /// The same as [`list_offset_as`], for one of its partitions.
     ///
     /// # Errors
-    /// Those of [`Client::call`].
-    pub fn ask(
-        self,
+    /// Those of [`list_offsets`].
+    pub fn get(
+        &mut self,
         client: &mut Client,
-        leader: Target,
-        topic: &TopicName,
-        indexes: &[PartitionIndex],
-    ) -> ClientResult<ListedOffsets> {
-        let asked = indexes.iter().map(|index| (topic.clone(), *index));
-        let told = client.call(leader, &self.call(asked))?.into_iter();
-        Ok(told.map(|((_, index), offset)| (index, offset)).collect())
+        (topic, index): (&TopicName, PartitionIndex),
+        timestamp: i64,
+    ) -> ClientResult<Offset> {
+        let mark = LogMark {
+            timestamp,
+            isolation: self.isolation,
+        };
+        let known = match self.by_time.entry(timestamp) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => entry.insert(list_offsets(client, &self.partitions, mark)?),
+        };
+        let offset = known.get(&(topic.clone(), index));
+        Ok(*offset.expect("it is one of its partitions"))
     }
+}
+
+/// The offset of a mark in each partition; -1 where no record is that young. It waits for leaders that move.
+///
+/// # Errors
+/// Those of [`Client::leader`] and [`Client::call`].
+pub fn list_offsets(
+    client: &mut Client,
+    partitions: &[PartitionName],
+    mark: LogMark,
+) -> ClientResult<BTreeMap<PartitionName, Offset>> {
+    // Asking twice does no harm.
+    let may_pass = |error: &ClientError| error.is_transient() || error.is_nobody();
+    client.ask_leaders(partitions, "find the offsets of", may_pass, |it| {
+        mark.call(it)
+    })
+}
+
+/// The offsets of the marks in each partition, from the target that comes with it, in one round trip and without a second attempt.
+/// A target looks the marks up in their order.
+pub fn offsets_at_once(
+    client: &mut Client,
+    partitions: &[(PartitionName, Target)],
+    marks: &[LogMark],
+) -> Vec<Result<Vec<Offset>, Unanswered>> {
+    client.call_leaders(partitions, |names| {
+        Vec::from_iter(marks.iter().map(|mark| mark.call(names)))
+    })
 }
 
 /// The offset for a time in ms, or for [`calls::LATEST`] or [`calls::EARLIEST`]; -1 where no record is that young.
@@ -99,35 +150,6 @@ pub fn list_offset_as(
         timestamp,
         isolation,
     };
-    let what = &format!("find the offsets of {topic} [{}]", index.0);
-    // Asking twice does no harm.
-    client.ask_leader(topic, index, ClientError::is_nobody, |client, leader| {
-        let told = mark.ask(client, leader, topic, &[index])?.pop();
-        let told = told.map_or_else(|| Err(ErrorCode::UnknownServerError.code()), |it| it.1);
-        told.map_err(|code| ClientError::refused(what, code, None))
-    })
-}
-
-/// [`list_offset`] for many partitions, with one request to each leader and no second attempt. A partition without an
-/// answer is left out.
-pub fn offsets_at_once(
-    client: &mut Client,
-    topic: &TopicName,
-    partitions: &[Partition],
-    timestamp: i64,
-) -> BTreeMap<PartitionIndex, Offset> {
-    let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for partition in partitions {
-        if let Some(leader) = partition.leader {
-            by_leader.entry(leader).or_default().push(partition.index);
-        }
-    }
-    let mut found = BTreeMap::new();
-    for (leader, indexes) in by_leader {
-        let mark = LogMark::uncommitted(timestamp);
-        let told = mark.ask(client, Target::Broker(leader), topic, &indexes);
-        let told = told.into_iter().flatten();
-        found.extend(told.filter_map(|(index, offset)| Some((index, offset.ok()?))));
-    }
-    found
+    let found = list_offsets(client, &[(topic.clone(), index)], mark)?.pop_first();
+    Ok(found.expect("each partition has an offset").1)
 }

@@ -32,8 +32,8 @@ impl Partitioner {
             .unwrap_or(PartitionIndex(self.keyless))
     }
 
-    /// Keyless records stay with a partition until their batch is sent: fuller batches (KIP-480).
-    pub(crate) fn batch_sent(&mut self) {
+    /// Keyless records stay with a partition for a while, which makes fuller batches (KIP-480).
+    pub(crate) fn move_on(&mut self) {
         self.keyless = (self.keyless + 1) % self.partition_count;
     }
 }
@@ -63,7 +63,7 @@ mod tests {
     fn a_key_always_has_the_same_partition() {
         let mut partitioner = Partitioner::new(7, 3);
         let first = partitioner.choose(Some(b"key"));
-        partitioner.batch_sent();
+        partitioner.move_on();
         assert_eq!(partitioner.choose(Some(b"key")), first);
     }
 
@@ -74,7 +74,7 @@ mod tests {
         for _ in 0..4 {
             chosen.push(partitioner.choose(None));
             chosen.push(partitioner.choose(None));
-            partitioner.batch_sent();
+            partitioner.move_on();
         }
         assert_eq!(chosen, [2, 2, 0, 0, 1, 1, 2, 2].map(PartitionIndex));
     }

@@ -1,25 +1,32 @@
 //! Batches of partitions, from their leaders.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client_core::Target;
-use chronik_client_core::calls::{self, FetchOptions, FetchPosition, FetchedRecords};
+use chronik_client_core::calls::{
+    self, FetchOptions, FetchPosition, FetchedRecords, PartitionName,
+};
+use chronik_client_core::{ReadAhead, Target, Upcoming};
 use chronik_model::batch::Aborted;
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 
 use crate::args::Isolation;
 use crate::client::Client;
+use crate::connection::InFlight;
 use crate::error::ClientResult;
+
+/// The most rounds for one batch. A leader answers with what it has, while that batch is on its way from a bucket.
+const MAX_ROUNDS: usize = 16;
 
 /// How partitions are read. It asks once: how long to wait for another leader is its caller's choice.
 #[derive(Debug, Clone, Copy)]
 pub struct Reader {
     /// Whether it stops at an open transaction, and is told of aborted ones.
     pub isolation: Isolation,
-    /// Of one partition in one answer. A first batch that is larger comes whole.
+    /// Of one read, with all its partitions. The first batch of a Fetch comes whole, even if it is larger.
     pub max_bytes: i32,
-    /// How long the leader waits for a record to arrive.
+    /// How long a leader waits for a record to arrive.
     pub wait: Duration,
 }
 
@@ -51,39 +58,101 @@ impl Reader {
         client: &mut Client,
         leader: Target,
         topic: &TopicName,
-        from: (PartitionIndex, Offset),
+        (index, from): (PartitionIndex, Offset),
     ) -> ClientResult<Option<Fetched>> {
-        let mut all = self.read_all(client, leader, topic, &[from])?;
-        Ok(all.pop().map(|(_, fetched)| fetched))
+        let position = FetchPosition::new((topic.clone(), index), from, self.max_bytes);
+        let answer = self.read_all(client, &[(position, leader)]).pop();
+        answer.expect("each position has an answer")
     }
 
-    /// Reads partitions of one leader, each from its offset. A refusal of the whole request is that of the first.
-    ///
-    /// # Errors
-    /// Those of [`Client::call`].
+    /// [`Self::read`] for each position, in one round trip. A target gets one Fetch, and another for each time that a partition
+    /// comes again. It serves its first position first.
     pub fn read_all(
         self,
         client: &mut Client,
-        leader: Target,
-        topic: &TopicName,
-        from: &[(PartitionIndex, Offset)],
-    ) -> ClientResult<Vec<(PartitionIndex, Fetched)>> {
-        let options = FetchOptions {
-            isolation: self.isolation.into(),
-            wait: self.wait,
-            ..FetchOptions::up_to(FETCH_MAX_BYTES)
-        };
-        let position =
-            |&(index, at)| FetchPosition::new((topic.clone(), index), at, self.max_bytes);
-        let positions: Vec<_> = from.iter().map(position).collect();
-        let mut answer = client.call(leader, &calls::fetch(options, &positions))?;
-        if let Some((first, _)) = from.first()
-            && answer.error_code != ErrorCode::None.code()
-        {
-            return Ok(vec![(*first, Fetched::Refused(answer.error_code))]);
+        positions: &[(FetchPosition, Target)],
+    ) -> Vec<ClientResult<Option<Fetched>>> {
+        let (mut repeats, mut fetches) = (BTreeMap::new(), BTreeMap::<_, Vec<usize>>::new());
+        for (at, (position, target)) in positions.iter().enumerate() {
+            let times: &mut usize = repeats.entry(&position.key).or_default();
+            fetches.entry((*times, target)).or_default().push(at);
+            *times += 1;
         }
-        let answered = (positions.iter()).filter_map(|it| answer.partitions.remove_entry(&it.key));
-        Ok(answered.map(|(key, it)| (key.1, fetched(it))).collect())
+        let all_bytes = positions.iter().map(|it| i64::from(it.0.max_bytes)).sum();
+        let calls = fetches.iter().map(|((_, target), places)| {
+            let own = Vec::from_iter(places.iter().map(|at| positions[*at].0.clone()));
+            let options = FetchOptions {
+                isolation: self.isolation.into(),
+                wait: self.wait,
+                ..FetchOptions::up_to(self.share_bytes(&own, all_bytes))
+            };
+            ((*target).clone(), calls::fetch(options, &own))
+        });
+        let answers = client.call_all(&Vec::from_iter(calls), InFlight::READS);
+        let mut found = Vec::from_iter(positions.iter().map(|_| Ok(None)));
+        for (places, mut answer) in fetches.values().zip(answers) {
+            for &at in places {
+                let (position, target) = &positions[at];
+                let told = answer.as_mut().map(|it| match it.error_code {
+                    0 => it.partitions.remove(&position.key),
+                    code => Some(Err(code)),
+                });
+                if let Ok(Some(Err(code))) = &told {
+                    client.note_code(target, *code);
+                }
+                found[at] = told.map(|it| it.map(fetched)).map_err(|it| it.clone());
+            }
+        }
+        found
+    }
+
+    /// Fetches until `ahead` has the batch at `from` of the first of `upcoming`, and with it what the others need next. If that
+    /// fails, the caller reads by itself, and learns why.
+    pub fn read_ahead(
+        isolation: Isolation,
+        client: &mut Client,
+        ahead: &mut ReadAhead,
+        (upcoming, from): (&[Upcoming], Offset),
+        target_of: &dyn Fn(&Client, &PartitionName) -> Option<Target>,
+    ) {
+        let Some(needed) = upcoming.first().map(|it| &it.partition) else {
+            return;
+        };
+        let reader = Self {
+            isolation,
+            max_bytes: i32::try_from(ahead.limits().round_bytes).unwrap_or(i32::MAX),
+            wait: Duration::ZERO,
+        };
+        for _ in 0..MAX_ROUNDS {
+            if !ahead.lacks(needed, from) || target_of(client, needed).is_none() {
+                return;
+            }
+            let planned = ahead.plan(upcoming, |it| target_of(client, it).is_some());
+            let routed = |it: FetchPosition| target_of(client, &it.key).map(|target| (it, target));
+            let positions = Vec::from_iter(planned.into_iter().filter_map(routed));
+            let (answers, mut has_any) = (reader.read_all(client, &positions), false);
+            for ((position, _), answer) in positions.into_iter().zip(answers) {
+                match answer {
+                    Ok(Some(Fetched::Batches { bytes, aborted, .. })) => {
+                        has_any |= ahead.put(&position, &bytes, aborted);
+                    }
+                    Ok(None) => {}
+                    Ok(Some(Fetched::OutOfRange | Fetched::Refused(_))) | Err(_) => {
+                        ahead.fail(position.key);
+                    }
+                }
+            }
+            if !has_any {
+                return;
+            }
+        }
+    }
+
+    /// The part of [`Self::max_bytes`] for some of the positions. All of them together ask for `all_bytes`.
+    fn share_bytes(self, some: &[FetchPosition], all_bytes: i64) -> i32 {
+        let own_bytes: i128 = some.iter().map(|it| i128::from(it.max_bytes)).sum();
+        let share = own_bytes * i128::from(self.max_bytes) / i128::from(all_bytes.max(1));
+        i32::try_from(share).unwrap_or(i32::MAX).max(1)
     }
 }
 
@@ -98,5 +167,3 @@ fn fetched(answer: Result<FetchedRecords, i16>) -> Fetched {
         Err(code) => Fetched::Refused(code),
     }
 }
-
-const FETCH_MAX_BYTES: i32 = 16 << 20;

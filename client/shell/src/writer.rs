@@ -1,18 +1,26 @@
 //! Records for one topic, batched per partition, sent to the leaders.
+//!
+//! Records wait until there are [`WINDOW_BYTES`] of them, or until a flush. Then all leaders get theirs at once. A partition has
+//! one batch under way, so a refusal can not change the order. With sequence numbers its leader sees to that, and it has five.
 
-use std::collections::BTreeMap;
+mod sending;
 
-use chronik_client_core::Call;
-use chronik_client_core::calls::{self, IfMissing, PartitionProduceResponse};
-use chronik_model::batch::{BatchBuilder, BatchSpec, BuildError, Header};
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use bytes::Bytes;
+use chronik_client_core::calls::{self, ConfigResource, IfMissing};
+use chronik_client_core::{Answer, is_transient};
+use chronik_model::batch::{BatchBuilder, BatchSpec, BuildError, Header, ProducerState};
 use chronik_model::compression::Codec;
-use chronik_model::{ErrorCode, PartitionIndex, TopicName};
+use chronik_model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use serde::Serialize;
 
 use crate::args::{Acks, CompressionArg, KeyValue};
 use crate::client::{Client, no_such_partition};
-use crate::error::{ClientError, ClientResult, check};
+use crate::error::{ClientError, ClientResult};
 use crate::partitioner::Partitioner;
+use crate::retry::Retry;
 use crate::system::now_ms;
 
 /// Batches under way to one topic.
@@ -21,12 +29,44 @@ pub struct Writer<'a> {
     topic: TopicName,
     options: WriteOptions,
     partitioner: Partitioner,
-    pending: BTreeMap<PartitionIndex, BatchBuilder>,
+    queues: BTreeMap<PartitionIndex, Queue>,
+    /// Of the records since the last flush.
+    pending_bytes: usize,
+    /// Of the records without a key that the present partition has got.
+    keyless_bytes: usize,
+    /// A few records are not worth the two requests for this.
+    bulk: Option<Bulk>,
     /// The caller's number of the record that is being added.
     number: u64,
-    /// That of the first record of each batch that waits or has failed.
-    first_numbers: BTreeMap<PartitionIndex, u64>,
+    written: Vec<Written>,
+    /// After it nothing is sent, because a batch that waits may be written already.
+    failure: Option<ClientError>,
     client: &'a mut Client,
+}
+
+/// How many records are written.
+#[derive(Debug, Clone, Copy)]
+struct Bulk {
+    batch_bytes: usize,
+    producer: Option<(ProducerId, ProducerEpoch)>,
+}
+
+/// The batches of one partition that are not known to be written.
+#[derive(Debug, Default)]
+struct Queue {
+    closed: VecDeque<Batch>,
+    /// With the number of its first record.
+    open: Option<(BatchBuilder, u64)>,
+    next_sequence: i32,
+    /// A leader takes any sequence number from a producer that it does not know.
+    is_known_to_leader: bool,
+}
+
+#[derive(Debug)]
+struct Batch {
+    bytes: Bytes,
+    count: i32,
+    first_number: u64,
 }
 
 /// What holds for all records of a [`Writer`].
@@ -40,6 +80,9 @@ pub struct WriteOptions {
     pub headers: Vec<KeyValue>,
     /// Where all records go; without it the key's hash decides, and records without a key take turns.
     pub partition: Option<PartitionIndex>,
+    /// With `acks=all`, many records get sequence numbers. Brokers remember such a producer for a day, so it is not for a
+    /// caller that makes many writers.
+    pub is_idempotent: bool,
 }
 
 /// A record to be written.
@@ -92,9 +135,13 @@ impl<'a> Writer<'a> {
             topic: topic.name,
             options,
             partitioner: Partitioner::new(count, seed),
-            pending: BTreeMap::new(),
+            queues: BTreeMap::new(),
+            pending_bytes: 0,
+            keyless_bytes: 0,
+            bulk: None,
             number: 0,
-            first_numbers: BTreeMap::new(),
+            written: Vec::new(),
+            failure: None,
             client,
         })
     }
@@ -117,11 +164,7 @@ impl<'a> Writer<'a> {
     }
 
     /// [`Self::add`] for a record that has a number, such as that of its line. The numbers must rise.
-    pub fn add_numbered(
-        &mut self,
-        number: u64,
-        record: &NewRecord<'_>,
-    ) -> ClientResult<Option<Written>> {
+    pub fn add_numbered(&mut self, number: u64, record: &NewRecord<'_>) -> ClientResult<()> {
         self.number = number;
         self.add(record)
     }
@@ -129,39 +172,70 @@ impl<'a> Writer<'a> {
     /// The numbers of the first record that is not known to be written, and of the last that was added.
     #[must_use]
     pub fn unconfirmed(&self) -> Option<(u64, u64)> {
-        Some((*self.first_numbers.values().min()?, self.number))
+        let firsts = self.queues.values().filter_map(|it| {
+            let closed = it.closed.front().map(|it| it.first_number);
+            closed.or_else(|| it.open.as_ref().map(|it| it.1))
+        });
+        Some((firsts.min()?, self.number))
     }
 
-    /// Takes a record into the batch of its partition; sends that batch first when it is full.
+    /// Whether a record of this size may be too large for the topic.
     ///
     /// # Errors
-    /// As [`Self::send_next`].
-    pub fn add(&mut self, record: &NewRecord<'_>) -> ClientResult<Option<Written>> {
-        let (key, value) = (record.key, record.value);
-        let (mut partition, mut written) = (self.partition_of(record), None);
-        let size = size_bound(key, value, headers(&self.options, record.headers));
-        let waiting = self.pending.get(&partition);
-        if waiting.is_some_and(|batch| batch.size_bytes() + size > MAX_BATCH_BYTES) {
-            if let Some(batch) = self.pending.remove(&partition) {
-                written = Some(self.send(partition, batch)?);
-            }
-            partition = self.partition_of(record);
+    /// As [`Self::flush`].
+    pub fn is_large(&mut self, bytes: usize) -> ClientResult<bool> {
+        if bytes > SMALL_BATCH_BYTES {
+            self.begin_bulk()?;
         }
-        self.first_numbers.entry(partition).or_insert(self.number);
+        Ok(bytes > self.batch_bytes())
+    }
+
+    /// Takes a record into the batch of its partition. If too much waits, that is written first.
+    ///
+    /// # Errors
+    /// As [`Self::flush`].
+    pub fn add(&mut self, record: &NewRecord<'_>) -> ClientResult<()> {
+        let (key, value) = (record.key, record.value);
+        let size = size_bound(key, value, headers(&self.options, record.headers));
+        let has_no_room = |used: usize, most: usize| used > 0 && used + size > most;
+        if has_no_room(self.pending_bytes, SMALL_BATCH_BYTES) {
+            self.begin_bulk()?;
+        }
+        if has_no_room(self.pending_bytes, WINDOW_BYTES) {
+            self.flush()?;
+        }
+        if key.is_none() && has_no_room(self.keyless_bytes, SMALL_BATCH_BYTES) {
+            self.move_on();
+        }
+        let (partition, batch_bytes) = (self.partition_of(record), self.batch_bytes());
+        let producer = self.producer();
+        let queue = self.queues.entry(partition).or_default();
+        if (queue.open.as_ref()).is_some_and(|it| has_no_room(it.0.size_bytes(), batch_bytes)) {
+            queue.close()?;
+        }
         let spec = BatchSpec {
             codec: codec(self.options.compression),
+            producer: producer.map(|(id, epoch)| ProducerState {
+                id,
+                epoch,
+                base_sequence: queue.next_sequence,
+            }),
             ..BatchSpec::default()
         };
-        let batch = self
-            .pending
-            .entry(partition)
-            .or_insert_with(|| BatchBuilder::new(spec));
+        let new = || (BatchBuilder::new(spec), self.number);
+        let (batch, _) = queue.open.get_or_insert_with(new);
         let headers = Vec::from_iter(headers(&self.options, record.headers));
-        let timestamp_ms = record.timestamp_ms.unwrap_or_else(now_ms);
+        let (timestamp_ms, before) = (
+            record.timestamp_ms.unwrap_or_else(now_ms),
+            batch.size_bytes(),
+        );
         batch
             .append(timestamp_ms, key, value, &headers)
             .map_err(|error| not_built(&error))?;
-        Ok(written)
+        let added = batch.size_bytes() - before;
+        self.pending_bytes += added;
+        self.keyless_bytes += if key.is_none() { added } else { 0 };
+        Ok(())
     }
 
     /// Where a record would go now.
@@ -171,61 +245,93 @@ impl<'a> Writer<'a> {
         named.unwrap_or_else(|| self.partitioner.choose(record.key))
     }
 
-    /// Sends one of the batches that wait; `None` when all are written.
+    /// Writes all records that wait. After an error, the records of a partition that are known to be written are its first ones.
     ///
     /// # Errors
     /// Those of [`Client::leader`] and [`Client::call`], and [`ClientError::Refused`].
-    pub fn send_next(&mut self) -> ClientResult<Option<Written>> {
-        let next = self.pending.pop_first();
-        next.map(|(index, batch)| self.send(index, batch))
-            .transpose()
+    pub fn flush(&mut self) -> ClientResult<()> {
+        self.failure.clone().map_or(Ok(()), Err)?;
+        if self.pending_bytes == 0 {
+            return Ok(());
+        }
+        self.queues.values_mut().try_for_each(Queue::close)?;
+        self.move_on();
+        let sent = self.send_all();
+        sent.inspect_err(|error| self.failure = Some(error.clone()))?;
+        self.pending_bytes = 0;
+        Ok(())
     }
 
-    /// Sends one batch to the leader, and again while the leader is moving. After a lost
-    /// connection it is not sent again: the records could end up in the log twice.
-    fn send(&mut self, index: PartitionIndex, batch: BatchBuilder) -> ClientResult<Written> {
-        let mut written = Written {
-            topic: self.topic.to_string(),
-            partition: index.0,
-            base_offset: None,
-            count: batch.record_count(),
-        };
-        let bytes = batch.finish().map_err(|error| not_built(&error))?;
-        let acks = match self.options.acks {
-            Acks::All => calls::ACKS_ALL,
-            Acks::Leader => 1,
-            Acks::None => 0,
-        };
-        let batches = [((self.topic.clone(), index), bytes.into())];
-        let call = calls::produce(&batches, acks, self.client.broker_timeout_ms());
-        self.partitioner.batch_sent();
-        let (topic, acks) = (&self.topic, self.options.acks);
-        let write = |client: &mut Client, leader| {
-            if acks == Acks::None {
-                return client.send(leader, call.request()).map(|()| None);
-            }
-            let answer = client.call(leader, &call)?.into_values().next();
-            base_offset(answer, format!("write to {topic} [{}]", index.0)).map(Some)
-        };
-        let may_pass = ClientError::nothing_was_sent;
-        written.base_offset = self.client.ask_leader(topic, index, may_pass, write)?;
-        self.first_numbers.remove(&index);
-        Ok(written)
+    /// The batches that were written since the last call, also before an error.
+    pub fn take_written(&mut self) -> Vec<Written> {
+        std::mem::take(&mut self.written)
+    }
+
+    fn move_on(&mut self) {
+        self.partitioner.move_on();
+        self.keyless_bytes = 0;
+    }
+
+    fn batch_bytes(&self) -> usize {
+        self.bulk.map_or(SMALL_BATCH_BYTES, |it| it.batch_bytes)
+    }
+
+    fn producer(&self) -> Option<(ProducerId, ProducerEpoch)> {
+        self.bulk?.producer
+    }
+
+    /// Who is not told the limit of the topic, or gets no producer id, goes on without.
+    fn begin_bulk(&mut self) -> ClientResult<()> {
+        if self.bulk.is_some() {
+            return Ok(());
+        }
+        self.flush()?;
+        self.queues.clear();
+        let is_idempotent = self.options.is_idempotent && self.options.acks == Acks::All;
+        self.bulk = Some(Bulk {
+            batch_bytes: self.ask_batch_bytes().unwrap_or(SMALL_BATCH_BYTES),
+            producer: is_idempotent.then(|| self.ask_producer()).flatten(),
+        });
+        Ok(())
+    }
+
+    fn ask_batch_bytes(&mut self) -> Option<usize> {
+        let keys = ["max.message.bytes", "segment.bytes"].map(str::to_owned);
+        let call = calls::describe_configs(&[ConfigResource::Topic(self.topic.clone())], &keys);
+        let values = self.client.ask_any(&call).ok()?.pop_first()?.1.ok()?;
+        let limits = values.own.values().chain(values.inherited.values());
+        let limit: usize = limits.filter_map(|it| it.parse().ok()).min()?;
+        // Compression can make a batch larger.
+        Some((limit - limit / 8).clamp(SMALL_BATCH_BYTES, REQUEST_BYTES))
+    }
+
+    fn ask_producer(&mut self) -> Option<(ProducerId, ProducerEpoch)> {
+        let may_pass =
+            |it: &ClientResult<Answer<_>>| matches!(it, Ok(Err(it)) if is_transient(it.code));
+        let ask = |_| self.client.ask_any(&calls::init_producer());
+        Retry::within(PRODUCER_PATIENCE)
+            .repeat(may_pass, ask)
+            .ok()?
+            .ok()
     }
 }
 
-/// From the answer about the one batch of a request.
-fn base_offset(answer: Option<PartitionProduceResponse>, what: String) -> ClientResult<i64> {
-    let Some(answer) = answer else {
-        let code = ErrorCode::UnknownServerError.code();
-        let message = Some("the answer leaves the partition out");
-        return Err(ClientError::refused(what, code, message));
-    };
-    // The message about a single record says more than the one about its batch.
-    let mut records = answer.record_errors.iter();
-    let record = records.find_map(|it| it.batch_index_error_message.as_deref());
-    let message = record.or(answer.error_message.as_deref());
-    check(answer.error_code, message, what).map(|()| answer.base_offset)
+impl Queue {
+    fn close(&mut self) -> ClientResult<()> {
+        let Some((builder, first_number)) = self.open.take() else {
+            return Ok(());
+        };
+        let count = builder.record_count();
+        let bytes = builder.finish().map_err(|error| not_built(&error))?.into();
+        // Behind the largest number comes 0.
+        self.next_sequence = self.next_sequence.wrapping_add(count) & i32::MAX;
+        self.closed.push_back(Batch {
+            bytes,
+            count,
+            first_number,
+        });
+        Ok(())
+    }
 }
 
 /// All headers of a record.
@@ -265,8 +371,14 @@ const fn codec(compression: CompressionArg) -> Codec {
     }
 }
 
-/// Below any `max.message.bytes` that makes sense, and large enough for round trips not to matter.
-const MAX_BATCH_BYTES: usize = 128 << 10;
+/// The most that waits to be written, unless it is one record.
+const WINDOW_BYTES: usize = 8 << 20;
+/// The most that one request has, unless it is one record. It is the default of Kafka's `max.request.size`.
+const REQUEST_BYTES: usize = 1 << 20;
+/// Below any `max.message.bytes` that makes sense.
+const SMALL_BATCH_BYTES: usize = 128 << 10;
+/// A broker may have to ask its controller for producer ids.
+const PRODUCER_PATIENCE: Duration = Duration::from_secs(2);
 
 const MAX_VARINT_BYTES: usize = 10;
 

@@ -125,9 +125,7 @@ fn copy_topics(
             previous: earlier.and_then(|it| it.partitions.get(at)),
         }));
     }
-    let copied = copier.work.run(&jobs, cluster.others()?, |cluster, job| {
-        copier.copy(cluster, job)
-    })?;
+    let copied = copier.copy_all(cluster, &jobs)?;
     check_same_topics(cluster, &cut.topics)?;
     let overtaken = jobs.iter().zip(&copied).find(|it| it.1.is_overtaken);
     let overtaken = overtaken.map(|(job, _)| format!("{} [{}]", job.topic.name, job.index));

@@ -153,8 +153,9 @@ fn carry_out(
     }
     // The second pass checks every end, and mends a log that has lost records while the others were filled.
     for _pass in 0..2 {
-        work.run(&fillings, &others, |cluster, it| {
-            it.fill(backup, cluster, work)
+        let bytes_of = |it: &Filling<'_>| it.source.bytes();
+        work.run_in_groups(&fillings, bytes_of, &others, |cluster, some| {
+            fill::fill(some, backup, cluster, work)
         })?;
     }
     notes.extend(rules::restore(plan, cluster)?);

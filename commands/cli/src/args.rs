@@ -243,7 +243,7 @@ pub struct ProduceArgs {
     /// What a line is.
     #[command(flatten)]
     pub input: InputArgs,
-    /// Split each value into key and value at the first occurrence of this text.
+    /// Split each value into key and value at the first occurrence of this text. Blank lines are skipped.
     #[arg(short = 'K', long, value_name = "TEXT", value_parser = parse_non_empty)]
     pub key_separator: Option<String>,
     /// Key of every record.

@@ -4,18 +4,19 @@ mod args;
 mod decoding;
 pub(crate) mod share;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::time::{Duration, Instant};
 
 use chronik_admin::groups::{ResetTo, TopicSelection};
+use chronik_client::calls::FetchPosition;
 use chronik_client::{
-    Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, LATEST, Member, Reader, Retry,
-    Standing, Target, is_transient, list_offset_as, now_ms,
+    Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, KnownOffsets, LATEST, Member,
+    Reader, Retry, Standing, Target, now_ms,
 };
 use chronik_model::batch::{Aborted, BatchError, BatchView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{IntoBTree, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{IntoBTree, Offset, PartitionIndex, TopicName};
 
 use crate::args::{GlobalArgs, OutputFormat, RecordFormat};
 use crate::record_format::write_record;
@@ -69,6 +70,7 @@ fn consume(
         printed: 0,
         scratch: Decompressor::new(),
         failing: BTreeMap::new(),
+        is_behind: false,
         member: args
             .group
             .as_ref()
@@ -96,8 +98,10 @@ struct Consumer<'a> {
     positions: BTreeMap<PartitionIndex, Position>,
     printed: u64,
     scratch: Decompressor,
-    /// Attempts since a partition was last read as it should be: others that go on do not excuse it.
-    failing: BTreeMap<PartitionIndex, Retry>,
+    /// Since when a partition has not been read as it should be, and the attempts since: others that go on do not excuse it.
+    failing: BTreeMap<PartitionIndex, (Instant, Retry)>,
+    /// Whether the last round has found so much that more is likely to be there.
+    is_behind: bool,
     /// The group that shares the partitions, if any.
     member: Option<Member>,
     next_commit: Instant,
@@ -139,7 +143,7 @@ impl Consumer<'_> {
         self.client.forget_topic(&self.args.topic);
         self.failing.clear();
         let committed = member.committed(self.client, &partitions)?;
-        let mut before = std::mem::take(&mut self.positions);
+        let (mut before, mut new) = (std::mem::take(&mut self.positions), Vec::new());
         for index in partitions {
             let committed = committed.get(&index).copied();
             let known = before.remove(&index);
@@ -147,10 +151,10 @@ impl Consumer<'_> {
             match known.filter(|known| known.committed == as_before) {
                 // Nobody has read on since: what was printed is not printed again.
                 Some(known) => drop(self.positions.insert(index, known)),
-                None => self.start_at(index, committed)?,
+                None => new.push((index, committed)),
             }
         }
-        Ok(())
+        self.start_at(&new)
     }
 
     /// Stays in the group: heartbeats, commits what was printed, and joins again when told to. Whether it did that.
@@ -218,24 +222,32 @@ impl Consumer<'_> {
     fn find_positions(&mut self) -> ClientResult<()> {
         let (topic, partitions) = (self.args.topic.clone(), self.args.partition.clone());
         let wanted = TopicSelection::resolve(self.client, &[TopicSelection { topic, partitions }])?;
-        wanted.iter().try_for_each(|it| self.start_at(it.1, None))
+        self.start_at(&Vec::from_iter(wanted.iter().map(|it| (it.1, None))))
     }
 
-    /// Starts a partition where its group left off, or else where the arguments say.
-    fn start_at(&mut self, index: PartitionIndex, committed: Option<Offset>) -> ClientResult<()> {
-        let args = self.args;
-        let mut find = |to: ResetTo| to.resolve(now_ms(), None, |at| self.list_offset(index, at));
-        let end = args.has_end().then(|| find(ResetTo::Latest)).transpose()?;
-        let until = args.until.map(&mut find).transpose()?;
-        let next = committed.map_or_else(|| find(args.start()), Ok)?;
-        let position = Position {
-            next,
-            end: end.into_iter().chain(until).min(),
-            // A group's offset was reached by reading, once.
-            started: committed.is_some(),
-            committed: committed.unwrap_or(NOTHING_COMMITTED),
-        };
-        self.positions.insert(index, position);
+    /// Starts each partition where its group left off, or else where the arguments say.
+    fn start_at(&mut self, partitions: &[(PartitionIndex, Option<Offset>)]) -> ClientResult<()> {
+        let (args, now_ms) = (self.args, now_ms());
+        let names = Vec::from_iter(partitions.iter().map(|it| (args.topic.clone(), it.0)));
+        let mut known = KnownOffsets::new(names, args.isolation_level);
+        for &(index, committed) in partitions {
+            let mut find = |to: ResetTo| {
+                to.resolve(now_ms, None, |at| {
+                    known.get(self.client, (&args.topic, index), at)
+                })
+            };
+            let end = args.has_end().then(|| find(ResetTo::Latest)).transpose()?;
+            let until = args.until.map(&mut find).transpose()?;
+            let next = committed.map_or_else(|| find(args.start()), Ok)?;
+            let position = Position {
+                next,
+                end: end.into_iter().chain(until).min(),
+                // A group's offset was reached by reading, once.
+                started: committed.is_some(),
+                committed: committed.unwrap_or(NOTHING_COMMITTED),
+            };
+            self.positions.insert(index, position);
+        }
         Ok(())
     }
 
@@ -269,72 +281,69 @@ impl Consumer<'_> {
         self.args.has_end() && positions.all(Position::is_at_end)
     }
 
-    /// Asks every leader once; whether records came.
+    /// Asks all leaders at once; whether records came.
     fn read_round(&mut self, wait: Duration) -> ClientResult<bool> {
-        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
-        let unfinished = self.positions.iter().filter(|(_, it)| !it.is_at_end());
-        for (index, position) in unfinished {
-            let leader = self.client.leader(&self.args.topic, *index)?;
-            by_leader
-                .entry(leader)
-                .or_default()
-                .push((*index, position.next));
+        let (topic, mut asked, mut leaders) = (&self.args.topic, Vec::new(), BTreeSet::new());
+        for (index, position) in self.positions.iter().filter(|it| !it.1.is_at_end()) {
+            let from = FetchPosition::new((topic.clone(), *index), position.next, PARTITION_BYTES);
+            let leader = self.client.leader(topic, *index)?;
+            leaders.insert(leader);
+            asked.push((from, Target::Broker(leader)));
         }
-        if by_leader.is_empty() {
+        if asked.is_empty() {
             // A member without partitions waits for its share.
             std::thread::sleep(wait);
         }
-        // The leaders are asked one after the other, so that each may wait its share only.
-        let leaders = u32::try_from(by_leader.len()).unwrap_or(u32::MAX).max(1);
+        // A leader without records holds up those of the others.
+        let leaders = u32::try_from(leaders.len()).unwrap_or(u32::MAX).max(1);
         let reader = Reader {
             isolation: self.args.isolation_level,
-            max_bytes: PARTITION_MAX_BYTES,
-            wait: wait / leaders,
+            max_bytes: ROUND_BYTES,
+            wait: if self.is_behind {
+                Duration::ZERO
+            } else {
+                wait / leaders
+            },
         };
-        let mut found = false;
-        for (leader, from) in by_leader {
-            match reader.read_all(self.client, Target::Broker(leader), &self.args.topic, &from) {
-                Ok(answers) => {
-                    for (index, fetched) in answers {
-                        found |= self.take(index, fetched)?;
-                    }
+        let (printed_before, mut read_bytes) = (self.printed, 0);
+        let (mut failures, mut outside) = (Vec::new(), Vec::new());
+        for ((from, _), answer) in asked.iter().zip(reader.read_all(self.client, &asked)) {
+            let index = from.key.1;
+            match answer {
+                Ok(Some(Fetched::Batches { bytes, aborted, .. })) => {
+                    read_bytes += bytes.len();
+                    self.take(index, &bytes, aborted)?;
                 }
-                // Reading twice does no harm: any broken connection may be tried again. The first partition stands for all.
-                Err(ClientError::Connect { .. } | ClientError::Lost { .. })
-                    if self.pause(from[0].0) => {}
-                Err(error) => return Err(error),
+                Ok(Some(Fetched::OutOfRange)) => outside.push(index),
+                Ok(Some(Fetched::Refused(code))) => {
+                    let error = ClientError::refused(format!("read topic {topic}"), code, None);
+                    failures.push((index, error));
+                }
+                Ok(None) => {}
+                Err(error) => failures.push((index, error)),
             }
             if self.is_interrupted() {
-                break;
+                return Ok(self.printed > printed_before);
             }
         }
-        Ok(found)
+        self.is_behind = read_bytes >= BEHIND_BYTES;
+        self.out_of_range(&outside)?;
+        self.pause(failures).map(|()| self.printed > printed_before)
     }
 
-    fn list_offset(&mut self, index: PartitionIndex, timestamp: i64) -> ClientResult<Offset> {
-        list_offset_as(
-            self.client,
-            &self.args.topic,
-            index,
-            timestamp,
-            self.args.isolation_level,
-        )
-    }
-
-    /// Prints what a partition sent and moves its position; whether there were records.
-    fn take(&mut self, index: PartitionIndex, fetched: Fetched) -> ClientResult<bool> {
+    /// Prints what a partition sent and moves its position.
+    fn take(
+        &mut self,
+        index: PartitionIndex,
+        bytes: &[u8],
+        mut aborted: Vec<Aborted>,
+    ) -> ClientResult<()> {
         let Some(mut position) = self.positions.get(&index).copied() else {
-            return Ok(false);
-        };
-        let (bytes, mut aborted) = match fetched {
-            Fetched::Batches { bytes, aborted, .. } => (bytes, aborted),
-            Fetched::OutOfRange => return self.out_of_range(index, position).map(|()| false),
-            Fetched::Refused(code) => return self.try_again(index, code).map(|()| false),
+            return Ok(());
         };
         self.failing.remove(&index);
         position.started = true;
-        let printed_before = self.printed;
-        for batch in batches(&bytes) {
+        for batch in batches(bytes) {
             let unreadable = unreadable(&self.args.topic, index, position.next);
             let batch = batch.map_err(unreadable)?;
             batch.check_crc().map_err(unreadable)?;
@@ -349,7 +358,7 @@ impl Consumer<'_> {
             }
         }
         self.positions.insert(index, position);
-        Ok(self.printed > printed_before)
+        Ok(())
     }
 
     /// Prints the records from the position to the end, and returns where to go on; a batch may begin
@@ -397,43 +406,50 @@ impl Consumer<'_> {
 
     /// An offset given by the person is wrong; one reached by reading was deleted by retention,
     /// and reading goes on with the oldest record there is.
-    fn out_of_range(&mut self, index: PartitionIndex, position: Position) -> ClientResult<()> {
-        let start = self.list_offset(index, EARLIEST)?;
-        if position.started {
-            self.positions.insert(
-                index,
-                Position {
-                    next: start,
-                    ..position
-                },
+    fn out_of_range(&mut self, indexes: &[PartitionIndex]) -> ClientResult<()> {
+        let topic = &self.args.topic;
+        let names = Vec::from_iter(indexes.iter().map(|it| (topic.clone(), *it)));
+        let mut known = KnownOffsets::new(names, self.args.isolation_level);
+        for &index in indexes {
+            let start = known.get(self.client, (topic, index), EARLIEST)?;
+            let position = self.positions.get_mut(&index).expect("it was asked for");
+            if !position.started {
+                let end = known.get(self.client, (topic, index), LATEST)?;
+                let (index, next) = (index.0, position.next);
+                return Err(ClientError::Usage(format!(
+                    "offset {next} is outside of {topic} [{index}], which has {start} to {end}. Start at \
+                     one of these, or at --offset earliest or latest"
+                )));
+            }
+            position.next = start;
+        }
+        Ok(())
+    }
+
+    /// Pauses once after the failures of a round. Fails with one that does not pass, or when the time of the oldest is used up.
+    fn pause(&mut self, failures: Vec<(PartitionIndex, ClientError)>) -> ClientResult<()> {
+        let mut oldest: Option<(Instant, PartitionIndex, ClientError)> = None;
+        for (index, error) in failures {
+            // Reading twice does no harm: any broken connection may be tried again.
+            let is_broken = matches!(
+                error,
+                ClientError::Connect { .. } | ClientError::Lost { .. }
             );
-            return Ok(());
+            if !is_broken && !error.is_transient() {
+                return Err(error);
+            }
+            let new = || (Instant::now(), Retry::within(self.client.timeout()));
+            let since = self.failing.entry(index).or_insert_with(new).0;
+            if oldest.as_ref().is_none_or(|it| since < it.0) {
+                oldest = Some((since, index, error));
+            }
         }
-        let end = self.list_offset(index, LATEST)?;
-        let (topic, index, next) = (&self.args.topic, index.0, position.next);
-        Err(ClientError::Usage(format!(
-            "offset {next} is outside of {topic} [{index}], which has {start} to {end}. Start at \
-             one of these, or at --offset earliest or latest"
-        )))
-    }
-
-    /// Pauses after a code that passes; fails with every other, or when the time is used up.
-    fn try_again(&mut self, index: PartitionIndex, code: i16) -> ClientResult<()> {
-        if is_transient(code) && self.pause(index) {
+        let Some((_, index, error)) = oldest else {
             return Ok(());
-        }
-        Err(ClientError::refused(
-            format!("read topic {}", self.args.topic),
-            code,
-            None,
-        ))
-    }
-
-    /// Pauses because of a partition that has failed.
-    fn pause(&mut self, index: PartitionIndex) -> bool {
+        };
         self.client.forget_topic(&self.args.topic);
-        let (retry, timeout) = (self.failing.entry(index), self.client.timeout());
-        retry.or_insert_with(|| Retry::within(timeout)).again()
+        let has_time = self.failing.get_mut(&index).is_some_and(|it| it.1.again());
+        has_time.then_some(()).ok_or(error)
     }
 
     /// Whether what else was fetched is not to be printed: there is enough, or it may be another member's now.
@@ -479,7 +495,11 @@ const NOTHING_COMMITTED: Offset = Offset(-1);
 const COMMIT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long brokers wait for a record to arrive.
 const MAX_WAIT: Duration = Duration::from_millis(500);
-const PARTITION_MAX_BYTES: i32 = 1 << 20;
+/// What one round asks of one partition, and of all together.
+const PARTITION_BYTES: i32 = 1 << 20;
+const ROUND_BYTES: i32 = 32 << 20;
+/// After a round with so much, no leader is asked to wait.
+const BEHIND_BYTES: usize = 256 << 10;
 /// Far above `max.message.bytes` of any sane topic, far below a machine's memory.
 pub(crate) const DECOMPRESS_LIMITS: DecompressLimits = DecompressLimits {
     max_bytes: 256 << 20,

@@ -1,9 +1,11 @@
 //! `produce`: records from arguments or lines.
 
 mod delay;
+mod input;
 mod json;
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, Read, Write};
+use std::time::{Duration, Instant};
 
 use chronik_admin::guard::Expiry;
 use chronik_client::{
@@ -15,7 +17,7 @@ use serde_json::json;
 use crate::args::{GlobalArgs, OutputFormat, ProduceArgs};
 use crate::output::tell;
 use crate::schema::Encoder;
-use crate::text;
+use input::Input;
 use json::Record;
 
 pub(crate) use delay::parse_delay_ms;
@@ -25,7 +27,7 @@ pub use json::InputArgs;
 pub(crate) fn run(
     args: &ProduceArgs,
     client: &mut Client,
-    input: impl Read,
+    input: impl Read + Send + 'static,
     globals: &GlobalArgs,
     out: &mut dyn Write,
 ) -> ClientResult<()> {
@@ -36,6 +38,7 @@ pub(crate) fn run(
         compression: args.compression,
         headers: args.headers.clone(),
         partition: args.partition,
+        is_idempotent: true,
     };
     let is_new = client.lacks_topic(&args.topic)?;
     if is_new && args.input.keeps_partitions() {
@@ -110,7 +113,7 @@ fn with_lines(mut error: ClientError, unconfirmed: Option<(u64, u64)>) -> Client
 fn feed(
     args: &ProduceArgs,
     source: &RecordSource,
-    input: impl Read,
+    input: impl Read + Send + 'static,
     producer: &mut Producer<'_>,
 ) -> ClientResult<()> {
     for (index, value) in args.values.iter().enumerate() {
@@ -125,31 +128,31 @@ fn feed(
     if !args.values.is_empty() {
         return Ok(());
     }
-    // Other lines are bytes, and are written as they come.
-    let input = match source.reads_text() {
-        true => text::unmarked(input).map_err(ClientError::Input)?,
-        false => Box::new(input),
-    };
+    let mut input = Input::of(input, source.reads_text()).map_err(ClientError::Input)?;
     let most_bytes = MAX_LINE_BYTES * if args.input.is_json() { JSON_FACTOR } else { 1 };
-    let mut input = BufReader::with_capacity(INPUT_BUFFER_BYTES, input);
+    let mut send_at = Instant::now() + LINGER;
     for number in 1_u64.. {
         // Whatever was read is sent before more is waited for: a person sees each line arrive, a
         // file fills the batches.
-        if input.buffer().is_empty() {
+        let is_idle = !input.has_line(send_at);
+        if is_idle {
             producer.flush()?;
         }
         let Some(line) = read_line(&mut input, number, most_bytes)? else {
             break;
         };
+        if is_idle {
+            send_at = Instant::now() + LINGER;
+        }
         if number == 1 {
             source.check_first(&line)?;
         }
         let is_tombstone = args.tombstone && args.key.is_some();
-        if source.value_encoder.is_some() && line.trim_ascii().is_empty() && !is_tombstone {
+        if !is_tombstone && source.skips(&line) {
             continue;
         }
         // A line that the broker may find too large goes alone, so that the error can name it.
-        let goes_alone = line.len() > LARGE_LINE_BYTES;
+        let goes_alone = producer.with_writer(|it| it.is_large(line.len()))?;
         if goes_alone {
             producer.flush()?;
         }
@@ -189,6 +192,13 @@ impl RecordSource {
 
     fn reads_text(&self) -> bool {
         self.input.is_json() || self.value_encoder.is_some()
+    }
+
+    /// A blank line is no record where records need a schema or a key. The separator itself may be blank.
+    fn skips(&self, line: &[u8]) -> bool {
+        let lacks_key = |it: &String| separator_in(line, it).is_none();
+        line.trim_ascii().is_empty()
+            && (self.value_encoder.is_some() || self.separator.as_ref().is_some_and(lacks_key))
     }
 
     /// Refuses input that is probably not meant as values, unless `--format` says what it is.
@@ -244,10 +254,7 @@ impl RecordSource {
         let Some(separator) = &self.separator else {
             return Ok((self.key.clone(), line));
         };
-        let found = line
-            .windows(separator.len())
-            .position(|window| window == separator.as_bytes());
-        let Some(at) = found else {
+        let Some(at) = separator_in(&line, separator) else {
             return Err(faulty(&format!(
                 "{} has no key separator '{separator}'",
                 place()
@@ -257,6 +264,11 @@ impl RecordSource {
         line.truncate(at);
         Ok((Some(line), value))
     }
+}
+
+fn separator_in(line: &[u8], separator: &str) -> Option<usize> {
+    let mut windows = line.windows(separator.len());
+    windows.position(|it| it == separator.as_bytes())
 }
 
 fn faulty(why: &str) -> ClientError {
@@ -305,8 +317,18 @@ impl Producer<'_> {
             timestamp_ms,
             partition: record.partition,
         };
-        let written = self.writer.add_numbered(number, &record)?;
-        written.map_or(Ok(()), |it| self.report(&it))
+        self.with_writer(|it| it.add_numbered(number, &record))
+    }
+
+    /// Reports the batches that `work` has written, also if it fails.
+    fn with_writer<T>(
+        &mut self,
+        work: impl FnOnce(&mut Writer<'_>) -> ClientResult<T>,
+    ) -> ClientResult<T> {
+        let outcome = work(&mut self.writer);
+        let written = self.writer.take_written();
+        let reported = written.iter().try_for_each(|it| self.report(it));
+        outcome.and_then(|it| reported.map(|()| it))
     }
 
     fn report(&mut self, batch: &Written) -> ClientResult<()> {
@@ -326,9 +348,7 @@ impl Producer<'_> {
     }
 
     fn flush(&mut self) -> ClientResult<()> {
-        while let Some(written) = self.writer.send_next()? {
-            self.report(&written)?;
-        }
+        self.with_writer(|it| it.flush())?;
         self.write(|out| out.flush())
     }
 
@@ -375,9 +395,8 @@ fn read_line(
     Ok(Some(line))
 }
 
-/// Such a line fills a batch anyway.
-const LARGE_LINE_BYTES: usize = 128 << 10;
-const INPUT_BUFFER_BYTES: usize = 1 << 20;
+/// A record waits so long for others, as with Kafka's default `linger.ms`.
+const LINGER: Duration = Duration::from_millis(5);
 /// Protects this process; the broker's limit is usually far lower.
 const MAX_LINE_BYTES: u64 = 64 << 20;
 /// JSON has `\u0000` for one byte.

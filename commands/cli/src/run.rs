@@ -80,7 +80,7 @@ fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -
             group::run(command, client, globals, Prompt::new(format, out))
         }
         ClientCommand::Produce(args) => {
-            produce::run(args, client, io::stdin().lock(), globals, out).map(streamed)
+            produce::run(args, client, io::stdin(), globals, out).map(streamed)
         }
         ClientCommand::Schema(args) => schema::run(args, client, globals, out),
         ClientCommand::Search(args) => search::run(args, client, globals, out).map(streamed),

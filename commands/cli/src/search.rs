@@ -76,7 +76,9 @@ pub(crate) fn run(
     let began = Instant::now();
     let query = args.query().map_err(usage)?;
     let (registry, decode) = args.decoding(globals)?;
-    let mut logs = ClusterLogs::new(client, Route::Leader).decoding(registry, decode);
+    let mut logs = ClusterLogs::new(client, Route::Leader)
+        .for_command(args.count.is_none())
+        .decoding(registry, decode);
     let cursor = args.cursor(query, logs.learn_topics()?)?;
     let mut walk = Walk::open(cursor, &mut logs).map_err(usage)?;
     let format = match globals.output {

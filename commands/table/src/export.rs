@@ -210,8 +210,9 @@ impl Export<'_> {
         let query = self.query().map_err(usage)?;
         let mut reader = Client::for_brokers(self.globals.brokers.clone(), client.timeout())
             .with_login(client.login().clone());
-        let mut logs =
-            ClusterLogs::new(&mut reader, Route::Leader).decoding(registry.clone(), Decode::Auto);
+        let mut logs = ClusterLogs::new(&mut reader, Route::Leader)
+            .for_command(true)
+            .decoding(registry.clone(), Decode::Auto);
         let topics = chronik_search::select(logs.learn_topics()?, topic.as_str(), false)
             .map_err(|_name| cannot("it is gone"))?;
         let mut walk = Walk::open(Cursor::new(query, Order::OldestFirst, &topics), &mut logs)

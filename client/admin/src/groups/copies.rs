@@ -168,18 +168,23 @@ impl Copier<'_> {
             ..WriteOptions::default()
         };
         let mut writer = Writer::new(client, self.to, options)?;
-        for record in records.iter().map(|it| it.record.view()) {
-            let written = writer.add(&NewRecord {
-                key: record.key,
-                value: record.value,
-                headers: &Vec::from_iter(record.headers.filter(|it| (self.keeps)(it))),
-                ..NewRecord::default()
-            })?;
-            *count += written.map_or(0, |it| it.count.unsigned_abs() as usize);
-        }
-        let written = writer.send_next()?;
-        *count += written.map_or(0, |it| it.count.unsigned_abs() as usize);
-        Ok(())
+        let added = records
+            .iter()
+            .map(|it| it.record.view())
+            .try_for_each(|record| {
+                writer.add(&NewRecord {
+                    key: record.key,
+                    value: record.value,
+                    headers: &Vec::from_iter(record.headers.filter(|it| (self.keeps)(it))),
+                    ..NewRecord::default()
+                })
+            });
+        let flushed = added.and_then(|()| writer.flush());
+        let written = writer.take_written().into_iter();
+        *count += written
+            .map(|it| it.count.unsigned_abs() as usize)
+            .sum::<usize>();
+        flushed
     }
 }
 

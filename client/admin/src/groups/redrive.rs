@@ -18,8 +18,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use chronik_client::{
-    Client, ClientError, ClientResult, Fetched, Isolation, Reader, call_coordinator, check,
-    described, list_offset, parse_offset, parse_partition, parse_topic,
+    Client, ClientError, ClientResult, Fetched, Isolation, KnownOffsets, Reader, call_coordinator,
+    check, described, parse_offset, parse_partition, parse_topic,
 };
 use chronik_client_core::calls::{self, CommittedOffset, EARLIEST, IfMissing, LATEST};
 use chronik_model::batch::{
@@ -30,7 +30,7 @@ use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use self::taken::Taken;
-use super::{Copier, CopyOutcome, RecordCopy, shared, stored_offsets};
+use super::{Copier, CopyOutcome, RecordCopy, TopicSelection, shared, stored_offsets};
 use crate::configs::{self, ConfigResource};
 pub use letters::{DeadLetter, DeadLetters, dead_letters};
 
@@ -491,10 +491,11 @@ fn parts(
     stored: &[CommittedOffset],
 ) -> ClientResult<Vec<(PartitionIndex, Range<Offset>, Taken)>> {
     let mut parts = Vec::new();
-    for partition in client.topic(topic, IfMissing::Fail)?.partitions {
-        let index = partition.index;
-        let start = list_offset(client, topic, index, EARLIEST)?;
-        let log = start..list_offset(client, topic, index, LATEST)?;
+    let names = TopicSelection::resolve(client, &[TopicSelection::whole(topic)])?;
+    let mut known = KnownOffsets::new(names.clone(), Isolation::ReadUncommitted);
+    for (_, index) in names {
+        let start = known.get(client, (topic, index), EARLIEST)?;
+        let log = start..known.get(client, (topic, index), LATEST)?;
         let is_own = |it: &&CommittedOffset| it.topic == topic.as_str() && it.partition == index.0;
         let taken = Taken::new(stored.iter().find(is_own), &log);
         parts.push((index, log, taken));

@@ -8,8 +8,9 @@ use std::str::FromStr;
 
 use bytes::Bytes;
 use chronik_client::{
-    Client, ClientError, ClientResult, call_coordinator, described, duration_ms, no_such_partition,
-    now_ms, parse_offset, parse_partition, parse_time_ms, parse_topic,
+    Client, ClientError, ClientResult, Isolation, KnownOffsets, call_coordinator, described,
+    duration_ms, no_such_partition, now_ms, parse_offset, parse_partition, parse_time_ms,
+    parse_topic,
 };
 use chronik_client_core::calls::{
     self, CommittedOffset, EARLIEST, IfMissing, LATEST, PartitionName,
@@ -20,7 +21,6 @@ use serde::Serialize;
 use super::progress::Progress;
 use super::standings::Place;
 use super::{Committed, Stored, committed, describe, shared};
-use crate::known_offsets::KnownOffsets;
 
 /// A place in each partition: where a group goes, a reader starts, or a log is to begin.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -333,7 +333,7 @@ fn plan(
     let now_ms = now_ms();
     let mut moves = Vec::with_capacity(targets.len());
     let names = Vec::from_iter(targets.iter().map(|it| it.0.clone()));
-    let mut known = KnownOffsets::of_partitions(client, &names)?;
+    let mut known = KnownOffsets::new(names, Isolation::ReadUncommitted);
     for ((topic, partition), to) in targets {
         let place =
             offsets.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic, partition.0)));
@@ -347,7 +347,7 @@ fn plan(
                 partition.0
             )));
         }
-        let mut offset_at = |time_ms| known.require(client, (&topic, partition), time_ms);
+        let mut offset_at = |time_ms| known.get(client, (&topic, partition), time_ms);
         let (start, end) = (offset_at(EARLIEST)?, offset_at(LATEST)?);
         let new = to.resolve(now_ms, from, offset_at)?.min(end).max(start).0;
         let log = start.0..end.0;

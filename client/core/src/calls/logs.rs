@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_model::batch::Aborted;
+use chronik_model::codec::field::Field;
+use chronik_model::gap::{GAPS_TAG, Gap};
 use chronik_model::{IntoBTree, LeaderEpoch, Offset, ProducerId, TopicId};
 pub use chronik_protocol::fetch::IsolationLevel;
 use chronik_protocol::messages::delete_records_request::{
@@ -13,6 +15,7 @@ use chronik_protocol::messages::delete_records_request::{
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::fetch_response::PartitionData;
 use chronik_protocol::messages::list_offsets_request::{ListOffsetsPartition, ListOffsetsTopic};
+use chronik_protocol::messages::list_offsets_response::ListOffsetsPartitionResponse;
 use chronik_protocol::messages::offset_for_leader_epoch_request::{
     OffsetForLeaderPartition, OffsetForLeaderTopic,
 };
@@ -87,6 +90,17 @@ pub struct FetchedRecords {
     pub records: Bytes,
     /// See [`aborted_in`].
     pub aborted: Vec<Aborted>,
+}
+
+/// One partition of the answer to [`describe_offsets`].
+#[derive(Debug, Clone)]
+pub struct ListedOffset {
+    /// -1 where no record is as late.
+    pub offset: Offset,
+    /// Of its record, if it was sought by time; otherwise -1.
+    pub timestamp_ms: i64,
+    /// Those that a loss has left in the partition. Only Chronik tells of any.
+    pub gaps: Vec<Gap>,
 }
 
 /// Where a log ends for [`list_offsets`].
@@ -228,6 +242,31 @@ pub fn list_offsets(
     timestamp: i64,
     limit: ReadLimit,
 ) -> TypedCall<ListOffsetsRequest, ByPartition<Offset>> {
+    offsets_call(partitions, timestamp, limit, |it| Offset(it.offset))
+}
+
+/// [`list_offsets`] with all that the leader tells.
+pub fn describe_offsets(
+    partitions: &[(PartitionName, LeaderEpoch)],
+    timestamp: i64,
+    limit: ReadLimit,
+) -> TypedCall<ListOffsetsRequest, ByPartition<ListedOffset>> {
+    offsets_call(partitions, timestamp, limit, |it| {
+        let tagged = it.unknown_tagged_fields.get(&GAPS_TAG);
+        ListedOffset {
+            offset: Offset(it.offset),
+            timestamp_ms: it.timestamp,
+            gaps: (tagged.and_then(|it| <Vec<Gap> as Field>::decode(it).ok())).unwrap_or_default(),
+        }
+    })
+}
+
+fn offsets_call<T: 'static>(
+    partitions: &[(PartitionName, LeaderEpoch)],
+    timestamp: i64,
+    limit: ReadLimit,
+    read: fn(&ListOffsetsPartitionResponse) -> T,
+) -> TypedCall<ListOffsetsRequest, ByPartition<T>> {
     let partitions = partitions.iter().map(|((topic, index), epoch)| {
         let partition = ListOffsetsPartition::default()
             .with_partition_index(index.0)
@@ -248,10 +287,10 @@ pub fn list_offsets(
         .with_replica_id(replica)
         .with_isolation_level(isolation)
         .with_topics(topics);
-    TypedCall::new(request, |response| {
+    TypedCall::new(request, move |response| {
         let topics = response.topics.into_iter();
         by_partition(topics.map(|it| (it.name, it.partitions)), |it| {
-            (it.partition_index, unless(it.error_code, Offset(it.offset)))
+            (it.partition_index, unless(it.error_code, read(&it)))
         })
     })
 }

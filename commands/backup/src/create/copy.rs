@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
 use chronik_cli::CommandError;
-use chronik_cli::transfer::cluster::{Cluster, Read};
+use chronik_cli::transfer::cluster::{Cluster, Read, SharedReads};
 use chronik_cli::transfer::work::Work;
+use chronik_client::calls::PartitionName;
 use chronik_client::{Aborted, ClientError, EARLIEST, LATEST, LogMark, now_ms};
 use chronik_model::batch::batches;
 use chronik_model::config::TopicTiering;
-use chronik_model::{ErrorCode, TopicName};
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 
 use super::cut::Extent;
 use super::holes::end_of_hole;
@@ -62,9 +63,17 @@ pub(super) struct Copier<'a> {
     pub(super) keeps_last_batch: bool,
 }
 
+/// What is asked for all partitions together.
+struct Ahead {
+    reads: SharedReads,
+    /// See [`Cluster::known_histories`].
+    histories: BTreeSet<(PartitionName, (i32, i64))>,
+}
+
 /// A partition while it is copied.
 struct Copy<'a> {
     copier: &'a Copier<'a>,
+    ahead: &'a Ahead,
     job: &'a Job<'a>,
     name: TopicName,
     directory: String,
@@ -87,13 +96,48 @@ enum Pass {
 }
 
 impl Copier<'_> {
-    pub(super) fn copy(
+    /// The copies, in the order of the jobs.
+    pub(super) fn copy_all(
+        &self,
+        cluster: &mut Cluster,
+        jobs: &[Job<'_>],
+    ) -> Result<Vec<Copied>, CommandError> {
+        let (mut planned, mut lasts) = (Vec::new(), BTreeMap::new());
+        for (job, extent) in jobs
+            .iter()
+            .filter_map(|it| Some((it, it.extent.as_ref().ok()?)))
+        {
+            let name = (job.topic.topic_name(), PartitionIndex(job.index));
+            let last = self.previous(job).and_then(|it| it.files.last());
+            lasts.extend(last.map(|it| (name.clone(), (it.last_epoch, it.end))));
+            let from = last.map_or(extent.start, |it| it.end.max(extent.start));
+            planned.push((name, Offset(from)..Offset(extent.stable_end)));
+        }
+        let others = cluster.others()?;
+        let ahead = Ahead {
+            histories: cluster.known_histories(&lasts),
+            reads: SharedReads::new(others(), planned, self.work),
+        };
+        self.work.run(jobs, others, |cluster, job| {
+            let copied = self.copy(cluster, job, &ahead);
+            ahead.reads.finish((&job.topic.topic_name(), job.index));
+            copied
+        })
+    }
+
+    /// The copy whose files may be kept.
+    fn previous<'a>(&self, job: &Job<'a>) -> Option<&'a Partition> {
+        job.previous.filter(|_| self.is_repeat || !self.args.full)
+    }
+
+    fn copy(
         &self,
         cluster: &mut Cluster,
         job: &Job<'_>,
+        ahead: &Ahead,
     ) -> Result<Copied, CommandError> {
         let why = match &job.extent {
-            Ok(extent) => match self.copy_extent(cluster, job, *extent) {
+            Ok(extent) => match self.copy_extent(cluster, job, *extent, ahead) {
                 Err(CommandError::Cluster(error)) => error.to_string(),
                 copied => return copied,
             },
@@ -121,9 +165,11 @@ impl Copier<'_> {
         cluster: &mut Cluster,
         job: &Job<'_>,
         extent: Extent,
+        ahead: &Ahead,
     ) -> Result<Copied, CommandError> {
         let mut copy = Copy {
             copier: self,
+            ahead,
             job,
             name: job.topic.topic_name(),
             directory: job.topic.directory(job.index),
@@ -147,6 +193,8 @@ impl Copier<'_> {
             is_overtaken = why == CUT;
             copy.notes.push(why);
             is_full = true;
+            // What was read ahead may be of the history that is lost.
+            ahead.reads.finish((&copy.name, job.index));
             (copy.partition.files, copy.open, copy.last) = (Vec::new(), Vec::new(), None);
             copy.partition.holes.clear();
             if copy.complete(cluster, extent)?.is_some() {
@@ -181,8 +229,7 @@ impl Copy<'_> {
     fn reuse(&mut self, cluster: &mut Cluster) -> Result<Option<String>, CommandError> {
         let Partition { start, end, .. } = self.partition;
         let is_repeat = self.copier.is_repeat;
-        let Some(previous) = (self.job.previous).filter(|_| is_repeat || !self.copier.args.full)
-        else {
+        let Some(previous) = self.copier.previous(self.job) else {
             return Ok(None);
         };
         if previous.end < start {
@@ -210,9 +257,11 @@ impl Copy<'_> {
         if !is_repeat && is_outdated(self.job.topic, previous, now_ms()) {
             return Ok(None);
         }
+        let name = (self.name.clone(), PartitionIndex(self.job.index));
+        let is_known = self.ahead.histories.contains(&(name, last));
         if end < last.1
             || start < previous.start
-            || !cluster.has_history((&self.name, self.job.index), last)?
+            || !(is_known || cluster.has_history((&self.name, self.job.index), last)?)
         {
             return Ok(Some(CUT.to_owned()));
         }
@@ -294,7 +343,7 @@ impl Copy<'_> {
             let named = (&self.name, self.job.index);
             let read = match uncommitted {
                 Some(_) => cluster.fetch_uncommitted(named, from),
-                None => cluster.fetch(named, from, may_be_empty),
+                None => self.ahead.reads.fetch(cluster, named, from, may_be_empty),
             };
             let read = match read {
                 Err(error) if self.copier.args.allow_missing && self.is_in_bucket(&error) => {

@@ -1,10 +1,10 @@
-//! Fills one partition. The leader's answers say where its log ends, so any run continues any other.
+//! Fills partitions. The answers of a leader say where its log ends, so any run continues any other.
 
 use std::ops::Range;
 
 use bytes::Bytes;
 use chronik_cli::CommandError;
-use chronik_cli::transfer::cluster::Cluster;
+use chronik_cli::transfer::cluster::{Cluster, FillStep};
 use chronik_cli::transfer::work::Work;
 use chronik_model::batch::{BatchBuilder, BatchSpec, batches};
 use chronik_model::{LeaderEpoch, Offset, TopicName, TopicPartition, gap};
@@ -14,6 +14,8 @@ use crate::snapshot::Partition;
 
 /// Bytes of one request, unless a single batch is larger.
 const APPEND_BYTES: usize = 1 << 20;
+/// Bytes of the requests that are under way together, and one request more.
+const ROUND_BYTES: usize = 4 << 20;
 /// A batch must end within so many offsets of the log's end.
 const REACH: i64 = i32::MAX as i64;
 /// Answers in a row that may bring the log no further: each is a change of leader, or another run at work.
@@ -31,53 +33,136 @@ pub(super) struct Filling<'a> {
     pub(super) end: i64,
 }
 
-impl Filling<'_> {
-    /// Returns when all replicas in sync have the log as the snapshot has it.
-    pub(super) fn fill(
-        &self,
-        backup: &Backup,
-        cluster: &mut Cluster,
-        work: &Work,
-    ) -> Result<(), CommandError> {
-        let (closed, source) = ((self.name, self.partition), self.source);
-        let begin = source
-            .files
-            .first()
-            .map_or(source.start, |it| it.first.min(source.start));
-        let mut end = cluster.append(closed, (begin, begin), Bytes::new())?;
-        let mut loaded = (usize::MAX, Bytes::new());
-        let mut setbacks = 0;
-        while end <= self.end && setbacks < MAX_SETBACKS {
-            if end == self.end && (source.start == 0 || cluster.trim(closed, source.start)?) {
-                return Ok(());
+/// How far a partition is.
+struct Progress<'a> {
+    filling: &'a Filling<'a>,
+    /// Where its log ends, as far as its leader has told.
+    end: Option<i64>,
+    setbacks: u32,
+    is_done: bool,
+}
+
+/// The requests for several partitions that are sent together.
+struct Round<'a> {
+    backup: &'a Backup,
+    steps: Vec<FillStep<'a>>,
+    /// Of their batches.
+    bytes: usize,
+    most_bytes: usize,
+    /// The file that was read last, with its key.
+    loaded: (String, Bytes),
+}
+
+/// Returns when all replicas in sync have the logs as the snapshot has them.
+pub(super) fn fill(
+    fillings: &[Filling<'_>],
+    backup: &Backup,
+    cluster: &mut Cluster,
+    work: &Work,
+) -> Result<(), CommandError> {
+    let mut open = Vec::from_iter(fillings.iter().map(|filling| Progress {
+        filling,
+        end: None,
+        setbacks: 0,
+        is_done: false,
+    }));
+    let mut round = Round {
+        backup,
+        steps: Vec::new(),
+        bytes: 0,
+        most_bytes: work.burst_bytes(ROUND_BYTES).max(1),
+        loaded: Default::default(),
+    };
+    while !open.is_empty() {
+        // The answer to the last step of a partition counts.
+        let mut lasts = Vec::new();
+        for it in &open {
+            if round.bytes < round.most_bytes {
+                round.add(it)?;
+                lasts.push(round.steps.len() - 1);
             }
-            let at = source.files.partition_point(|file| file.end <= end);
-            let records = match source.files.get(at) {
-                Some(file) => {
-                    if loaded.0 != at {
-                        loaded = (at, backup.read(&file.key(&self.directory), file)?.into());
-                    }
-                    next_batches(&loaded.1, end)
-                }
-                None if end == self.end => Bytes::new(),
-                // New records must not take the skipped offsets, nor those at the end that compaction or a transaction has left empty.
-                None => {
-                    let epoch = LeaderEpoch(source.files.last().map_or(0, |file| file.last_epoch));
-                    match end < source.end {
-                        true => empty_batch(end..source.end, epoch, BatchSpec::default()),
-                        false => empty_batch(end..self.end, epoch, gap::batch_spec()),
-                    }
-                }
-            };
-            work.spend(records.len())?;
-            let reached = cluster.append(closed, (begin, end), records)?;
-            setbacks = if reached > end { 0 } else { setbacks + 1 };
-            end = reached;
+        }
+        work.spend(std::mem::take(&mut round.bytes))?;
+        let answers = cluster.fill(&std::mem::take(&mut round.steps))?;
+        for (it, last) in open.iter_mut().zip(lasts) {
+            it.advance(answers[last])?;
+        }
+        open.retain(|it| !it.is_done);
+    }
+    Ok(())
+}
+
+impl Progress<'_> {
+    fn advance(&mut self, answer: Option<i64>) -> Result<(), CommandError> {
+        let filling = self.filling;
+        if self.end == Some(filling.end) {
+            // That was the trim. If it has failed, the log has lost records.
+            (self.is_done, self.end) = (answer.is_some(), None);
+            self.setbacks += 1;
+            return Ok(());
+        }
+        let end = answer.expect("an append has an offset");
+        match self.end.replace(end) {
+            Some(before) if end > before => self.setbacks = 0,
+            Some(_) => self.setbacks += 1,
+            None => {}
+        }
+        self.is_done = end == filling.end && filling.source.start == 0;
+        if self.is_done || (end <= filling.end && self.setbacks < MAX_SETBACKS) {
+            return Ok(());
         }
         Err(CommandError::Failed(format!(
             "{} [{}] ends at offset {end}, and does not come to {}",
-            self.name, self.partition.partition.0, self.end
+            filling.name, filling.partition.partition.0, filling.end
         )))
+    }
+}
+
+impl<'a> Round<'a> {
+    /// Adds at least one step of a partition. Each append expects those before it to succeed, and changes nothing otherwise.
+    fn add(&mut self, progress: &Progress<'a>) -> Result<(), CommandError> {
+        let filling = progress.filling;
+        let (closed, source) = ((filling.name, filling.partition), filling.source);
+        let first = source.files.first();
+        let begin = first.map_or(source.start, |it| it.first.min(source.start));
+        let Some(mut end) = progress.end else {
+            self.steps
+                .push(FillStep::append(closed, (begin, begin), Bytes::new()));
+            return Ok(());
+        };
+        if end == filling.end {
+            self.steps.push(FillStep::trim(closed, source.start));
+        }
+        while end < filling.end && self.bytes < self.most_bytes {
+            let records = self.records(filling, end)?;
+            let last = batches(&records).flatten().last();
+            let reached = last.map(|it| it.header().next_offset().0);
+            self.bytes += records.len();
+            self.steps
+                .push(FillStep::append(closed, (begin, end), records));
+            end = reached.unwrap_or(filling.end);
+        }
+        Ok(())
+    }
+
+    /// What comes next in a log that ends at `end`.
+    fn records(&mut self, filling: &Filling<'_>, end: i64) -> Result<Bytes, CommandError> {
+        let source = filling.source;
+        let at = source.files.partition_point(|file| file.end <= end);
+        if let Some(file) = source.files.get(at) {
+            let key = file.key(&filling.directory);
+            if self.loaded.0 != key {
+                self.loaded.1 = self.backup.read(&key, file)?.into();
+                self.loaded.0 = key;
+            }
+            return Ok(next_batches(&self.loaded.1, end));
+        }
+        // New records must not take the skipped offsets, nor those at the end that compaction or a transaction has left empty.
+        let epoch = LeaderEpoch(source.files.last().map_or(0, |file| file.last_epoch));
+        Ok(match end < source.end {
+            true => empty_batch(end..source.end, epoch, BatchSpec::default()),
+            false => empty_batch(end..filling.end, epoch, gap::batch_spec()),
+        })
     }
 }
 

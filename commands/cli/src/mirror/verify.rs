@@ -308,11 +308,18 @@ impl Logs for Partition<'_> {
             &mut self.clusters[side as usize],
             (&self.job.topic, self.job.partition.1),
         );
-        let mut ask = |mark| cluster.mark(named, mark).map_err(|it| failure(side, it));
+        let marks = [
+            LogMark::committed(EARLIEST),
+            LogMark::committed(LATEST),
+            LogMark::uncommitted(LATEST),
+        ];
+        let [start, stable_end, end] = cluster
+            .marks(named, marks)
+            .map_err(|it| failure(side, it))?;
         Ok(Extent {
-            start: ask(LogMark::committed(EARLIEST))?,
-            stable_end: ask(LogMark::committed(LATEST))?,
-            end: ask(LogMark::uncommitted(LATEST))?,
+            start,
+            stable_end,
+            end,
         })
     }
 

@@ -1,5 +1,6 @@
 //! A cluster as backup and restore use it. Each request is repeated while leaders move and nodes restart.
 
+mod ahead;
 mod groups;
 mod logs;
 mod remote;
@@ -20,9 +21,11 @@ use chronik_client::{
 };
 use chronik_model::{NodeId, TopicId, TopicName};
 
+pub use ahead::SharedReads;
 pub use groups::Listed;
 pub use logs::Read;
 pub(crate) use remote::heads_in;
+pub use restoring::FillStep;
 pub use settings::Owner;
 
 /// Where a cluster keeps its groups.
@@ -88,6 +91,17 @@ impl Cluster {
             attempt(self)
         })
     }
+}
+
+/// Asks for the topics that are not in memory, and waits for none.
+fn learn_leaders<'a>(
+    client: &mut Client,
+    mut topics: impl Iterator<Item = &'a TopicName> + Clone,
+) -> ClientResult<()> {
+    client.learn_topics(topics.clone())?;
+    topics
+        .next()
+        .map_or(Ok(()), |first| client.lacks_topic(first).map(drop))
 }
 
 /// Whether time or new metadata may help. A refusal without a code is about a leader or an answer that is missing.

@@ -12,6 +12,9 @@ use crate::report::size;
 
 /// Each holds one data file in memory, or two while it joins small ones.
 const THREADS: usize = 4;
+/// The limits of a group of [`Work::run_in_groups`].
+const GROUP_ITEMS: usize = 128;
+const GROUP_BYTES: u64 = 8 << 20;
 const PROGRESS_EVERY: Duration = Duration::from_secs(5);
 
 /// One pass over many items.
@@ -42,6 +45,12 @@ impl Work {
     /// Bytes that were counted.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Relaxed)
+    }
+
+    /// What may be moved in one go: `most_bytes`, or less than the rate allows in a second.
+    pub fn burst_bytes(&self, most_bytes: usize) -> usize {
+        let rate = self.rate.and_then(|it| usize::try_from(it).ok());
+        rate.map_or(most_bytes, |it| it.min(most_bytes))
     }
 
     /// Counts bytes, and waits as long as the rate asks.
@@ -76,6 +85,43 @@ impl Work {
         state: impl Fn() -> S + Sync,
         each: impl Fn(&mut S, &I) -> Result<T, CommandError> + Sync,
     ) -> Result<Vec<T>, CommandError> {
+        self.run_counted(items, |_| 1, state, each)
+    }
+
+    /// [`Self::run`] for neighbours together, so that they can share round trips. A large item ends its group.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub fn run_in_groups<I: Sync, S>(
+        &self,
+        items: &[I],
+        bytes_of: impl Fn(&I) -> u64,
+        state: impl Fn() -> S + Sync,
+        each: impl Fn(&mut S, &[I]) -> Result<(), CommandError> + Sync,
+    ) -> Result<(), CommandError> {
+        let most = items.len().div_ceil(THREADS).min(GROUP_ITEMS);
+        let (mut count, mut bytes) = (0, 0);
+        let groups = items.split_inclusive(|it| {
+            (count, bytes) = (count + 1, bytes + bytes_of(it));
+            let is_full = count >= most || bytes >= GROUP_BYTES;
+            if is_full {
+                (count, bytes) = (0, 0);
+            }
+            is_full
+        });
+        let each = |state: &mut S, group: &&[I]| each(state, group);
+        self.run_counted(&Vec::from_iter(groups), |it| it.len(), state, each)
+            .map(drop)
+    }
+
+    /// In the line of progress, an item stands for `count_of` things.
+    fn run_counted<I: Sync, S, T: Send>(
+        &self,
+        items: &[I],
+        count_of: impl Fn(&I) -> usize,
+        state: impl Fn() -> S + Sync,
+        each: impl Fn(&mut S, &I) -> Result<T, CommandError> + Sync,
+    ) -> Result<Vec<T>, CommandError> {
         if system::is_simulated() {
             let mut state = state();
             return items.iter().map(|it| each(&mut state, it)).collect();
@@ -102,16 +148,16 @@ impl Work {
                     CommandError::Failed(format!("cannot start a thread: {error}"))
                 })?;
             }
-            self.collect(received, items.len())
+            self.collect(received, &Vec::from_iter(items.iter().map(count_of)))
         })
     }
 
     fn collect<T>(
         &self,
         received: mpsc::Receiver<Result<(usize, T), CommandError>>,
-        total: usize,
+        counts: &[usize],
     ) -> Result<Vec<T>, CommandError> {
-        let mut done = Vec::with_capacity(total);
+        let mut done: Vec<(usize, T)> = Vec::with_capacity(counts.len());
         let mut tell_at = system::now() + PROGRESS_EVERY;
         loop {
             match received.recv_timeout(tell_at.saturating_duration_since(system::now())) {
@@ -120,7 +166,8 @@ impl Work {
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
             }
             if system::now() >= tell_at {
-                let ((verb, items), count) = (self.words, done.len());
+                let ((verb, items), total) = (self.words, counts.iter().sum::<usize>());
+                let count: usize = done.iter().map(|it| counts[it.0]).sum();
                 crate::tell(&match self.bytes() {
                     0 => format!("{count} of {total} {items} {verb}"),
                     bytes => format!("{} {verb}, {count} of {total} {items} done", size(bytes)),

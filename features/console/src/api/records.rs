@@ -175,7 +175,11 @@ fn write(call: &mut Call<'_>) -> Result<Value, Problem> {
         value: value.as_deref(),
         ..NewRecord::default()
     })?;
-    Ok(merged([json!(writer.send_next()?), command.fields()]))
+    writer.flush()?;
+    Ok(merged([
+        json!(writer.take_written().pop()),
+        command.fields(),
+    ]))
 }
 
 /// The key or the value of the input, with its schema if one is named.

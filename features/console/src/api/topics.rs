@@ -1,6 +1,7 @@
 //! Topics and their partitions. The caller's client says which topics it may see, and the node where they are.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use chronik_admin::guard::Losses;
@@ -9,9 +10,11 @@ use chronik_admin::partitions::PartitionSummary;
 use chronik_admin::topics::{self, NewTopic};
 use chronik_client::shape::Shape::{Flag, Integer, List, Object, Table, Text, Word};
 use chronik_client::shape::{Described, Field};
-use chronik_client::{Client, EARLIEST, LATEST, Partition, Topic, offsets_at_once, parse_topic};
+use chronik_client::{
+    Client, EARLIEST, LATEST, LogMark, Partition, Target, Topic, offsets_at_once, parse_topic,
+};
 use chronik_http::{Need, Problem};
-use chronik_model::ErrorCode;
+use chronik_model::{ErrorCode, IntoBTree};
 use serde_json::{Value, json};
 
 use super::figures::{Figures, HOUR, REVERSE, SILENT, TRAFFIC, TRAFFIC_NOW, sorted_page};
@@ -281,17 +284,24 @@ fn partitions(call: &mut Call<'_>) -> Result<Value, Problem> {
         all.retain(|it| it.leader.is_none() || is_under_replicated(it));
     }
     let (shown, page) = call.input.page(all);
-    let is_led = |index| {
+    let is_shown = |index| {
         shown
             .iter()
             .any(|it| it.index == index && it.leader.is_some())
     };
-    let mut asked = topic.partitions;
-    asked.retain(|it| is_led(it.index));
-    let [starts, ends] =
-        [EARLIEST, LATEST].map(|time| offsets_at_once(&mut call.client, &topic.name, &asked, time));
+    let led = topic.partitions.iter().filter_map(|it| {
+        let leader = it.leader.filter(|_| is_shown(it.index))?;
+        Some(((topic.name.clone(), it.index), Target::Broker(leader)))
+    });
+    let led = Vec::from_iter(led);
+    let marks = [EARLIEST, LATEST].map(LogMark::uncommitted);
+    let logs = led
+        .iter()
+        .zip(offsets_at_once(&mut call.client, &led, &marks));
+    let logs: BTreeMap<_, _> =
+        (logs.filter_map(|(it, log)| Some((it.0.1, log.ok()?)))).into_btree();
     let item = |it: &Partition| {
-        let [start, end] = [&starts, &ends].map(|all| all.get(&it.index).map(|offset| offset.0));
+        let [start, end] = [0, 1].map(|at| Some(logs.get(&it.index)?.get(at)?.0));
         PartitionSummary::new(it, start, end)
     };
     let items: Vec<_> = shown.iter().map(item).collect();

@@ -97,9 +97,10 @@ fn resend(call: &mut Call<'_>) -> Result<Value, Problem> {
         timestamp_ms,
         partition: None,
     })?;
+    writer.flush()?;
     let command = format!("{} | {}", consume(&hit), produce.line());
     Ok(merged([
-        json!(writer.send_next()?),
+        json!(writer.take_written().pop()),
         json!({ "command": command }),
     ]))
 }

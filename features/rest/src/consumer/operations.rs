@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use chronik_client::calls::PartitionName;
-use chronik_client::{EARLIEST, IfMissing, LATEST, list_offset_as};
+use chronik_client::{EARLIEST, IfMissing, LATEST, LogMark, list_offset_as, list_offsets};
 use chronik_http::Response;
 use chronik_model::{Offset, PartitionIndex};
 use chronik_runtime::sync::lock;
@@ -264,13 +264,23 @@ fn move_to(
 ) -> Done<()> {
     check_places(call, &Vec::from_iter(marks.iter().map(|it| it.0.clone())))?;
     let isolation = instance.settings.isolation;
-    for ((topic, index), mark) in marks {
-        let mut offset = list_offset_as(call.client, &topic, index, mark, isolation)?;
-        if offset < Offset::ZERO {
-            // No record is that young.
-            offset = list_offset_as(call.client, &topic, index, LATEST, isolation)?;
+    for same in marks.chunk_by(|a, b| a.1 == b.1) {
+        let places = Vec::from_iter(same.iter().map(|it| it.0.clone()));
+        let timestamp = same.first().map_or(LATEST, |it| it.1);
+        for (place, mut offset) in list_offsets(
+            call.client,
+            &places,
+            LogMark {
+                timestamp,
+                isolation,
+            },
+        )? {
+            if offset < Offset::ZERO {
+                // No record is that young.
+                offset = list_offset_as(call.client, &place.0, place.1, LATEST, isolation)?;
+            }
+            targets.push((place, offset));
         }
-        targets.push(((topic, index), offset));
     }
     let mut state = instance.joined()?;
     if let Some(((topic, index), _)) = targets

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use chronik_client::calls::PartitionName;
-use chronik_client::{LogMark, Target, is_transient};
+use chronik_client::{LogMark, Target, Unanswered, is_transient, offsets_at_once};
 use chronik_http::Response;
 use chronik_model::Offset;
 use chronik_runtime::sync::lock;
@@ -159,13 +159,19 @@ fn reset(
         timestamp,
         isolation: instance.settings.isolation,
     };
-    let indexes = Vec::from_iter(places.iter().map(|it| it.1));
+    let routed = Vec::from_iter(places.iter().map(|it| (it.clone(), Target::Any)));
     let mut found = Vec::new();
-    for (index, told) in mark.ask(call.client, Target::Any, topic, &indexes)? {
+    for (place, told) in places
+        .iter()
+        .zip(offsets_at_once(call.client, &routed, &[mark]))
+    {
         match told {
-            Ok(offset) => found.push(((topic.clone(), index), offset)),
-            Err(code) if is_transient(code) => {}
-            Err(code) => return Err(Refusal::of_code(format!("read {topic}"), code, None)),
+            Ok(offsets) => found.extend(offsets.first().map(|it| (place.clone(), *it))),
+            Err(Unanswered::Refused(code)) if is_transient(code) => {}
+            Err(Unanswered::Refused(code)) => {
+                return Err(Refusal::of_code(format!("read {topic}"), code, None));
+            }
+            Err(Unanswered::Failed(error)) => return Err(error.into()),
         }
     }
     Ok(found)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use chronik_client::{
     BrokerAddress, Client, ClientError, EARLIEST, Fetched, Isolation, LogMark, Login, Reader,
-    Target, calls, wire_group,
+    Target, Unanswered, calls, offsets_at_once, wire_group,
 };
 use chronik_http::Node;
 use chronik_model::{ErrorCode, Offset, PartitionIndex, Principal, TopicName};
@@ -121,12 +121,13 @@ impl Log for Topic {
             None => Ok(Read::Batches(Bytes::new())),
             Some(Fetched::Refused(code)) => Err(refused(LEADER, code)),
             Some(Fetched::OutOfRange) => {
-                let told =
-                    LogMark::uncommitted(EARLIEST).ask(client, Target::Any, &name, &[PARTITION]);
-                let (_, start) = told.map_err(reason)?.pop().ok_or("no leader answers")?;
-                start
-                    .map(Read::StartsAt)
-                    .map_err(|code| refused(LEADER, code))
+                let asked = [((name, PARTITION), Target::Any)];
+                let told = offsets_at_once(client, &asked, &[LogMark::uncommitted(EARLIEST)]).pop();
+                match told.expect("one partition was asked for") {
+                    Ok(mut start) => Ok(Read::StartsAt(start.pop().ok_or("no leader answers")?)),
+                    Err(Unanswered::Refused(code)) => Err(refused(LEADER, code)),
+                    Err(Unanswered::Failed(error)) => Err(reason(error)),
+                }
             }
         }
     }

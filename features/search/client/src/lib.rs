@@ -1,28 +1,28 @@
 //! The partitions of any Kafka cluster for a search, read as a `read_committed` consumer reads them.
 
+mod indexes;
 mod schemas;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronik_client::calls::PartitionName;
 use chronik_client::{
-    Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, Isolation, LATEST, LogMark,
-    Reader, Retry, Target, is_transient,
+    AheadLimits, Client, ClientError, ClientResult, EARLIEST, Fetched, IfMissing, Isolation,
+    LATEST, LogMark, ReadAhead, Reader, Retry, Target, Unanswered, is_transient, offsets_at_once,
 };
 use chronik_model::{ErrorCode, IntoBTree, NodeId, Offset, PartitionIndex, TopicName};
-use chronik_protocol::ApiKey;
 use chronik_protocol::messages::MetadataRequest;
-use chronik_protocol::own::OwnRequest;
 use chronik_registry_client::{Decode, Decoder, Registry};
-use chronik_search::index::{Answer, Candidates, Question};
-use chronik_search::{Extent, Failure, Health, Logs, Read, Topic};
+use chronik_search::index::{Candidates, Question};
+use chronik_search::{Extent, Failure, HITS_BYTES, Health, Logs, Read, Topic, Upcoming};
 
 /// How long a search waits for new leaders: a broker's session, and the election of a controller.
 const PATIENCE: Duration = Duration::from_secs(6);
 /// A new leader may lack the high watermark for a moment.
 const FETCH_WAIT: Duration = Duration::from_millis(100);
-/// Most partitions of one ListOffsets.
-const PARTITIONS_AT_ONCE: usize = 1_000;
+/// [`Logs::hits_bytes`] of a command.
+const COMMAND_HITS_BYTES: usize = 32 << 20;
 
 /// Where requests for a partition go.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +38,9 @@ pub enum Route {
 pub struct ClusterLogs<'a> {
     client: &'a mut Client,
     route: Route,
-    leaders: BTreeMap<TopicName, Vec<Option<NodeId>>>,
+    leaders: Leaders,
+    ahead: ReadAhead,
+    hits_bytes: usize,
     /// The attempts of the request that is under way.
     retry: Option<Retry>,
     /// Patience has run out once. Each later request gets one more attempt, without a pause.
@@ -58,6 +60,9 @@ pub struct ClusterLogs<'a> {
     registry_failure: Option<String>,
 }
 
+/// By topic and partition.
+type Leaders = BTreeMap<TopicName, Vec<Option<NodeId>>>;
+
 /// Why a leader has not answered as it should.
 #[derive(Debug, Clone)]
 enum Trouble {
@@ -75,6 +80,8 @@ impl<'a> ClusterLogs<'a> {
             client,
             route,
             leaders: BTreeMap::new(),
+            ahead: ReadAhead::new(AheadLimits::SERVICE),
+            hits_bytes: HITS_BYTES,
             retry: None,
             is_impatient: false,
             is_last_attempt: false,
@@ -85,6 +92,20 @@ impl<'a> ClusterLogs<'a> {
             decode: Decode::Auto,
             decoders: BTreeMap::new(),
             registry_failure: None,
+        }
+    }
+
+    /// The same logs with the memory of a process of their own. Unless it `reads_all`, the search may end after a few hits.
+    #[must_use]
+    pub fn for_command(self, reads_all: bool) -> Self {
+        let limits = AheadLimits {
+            reads_all,
+            ..AheadLimits::MERGE
+        };
+        Self {
+            ahead: ReadAhead::new(limits),
+            hits_bytes: COMMAND_HITS_BYTES,
+            ..self
         }
     }
 
@@ -117,34 +138,25 @@ impl<'a> ClusterLogs<'a> {
     }
 
     fn leader(&self, topic: &TopicName, partition: PartitionIndex) -> Option<NodeId> {
-        let index = usize::try_from(partition.0).ok()?;
-        *self.leaders.get(topic)?.get(index)?
+        leader_in(&self.leaders, topic, partition)
     }
 
-    const fn target(&self, leader: NodeId) -> Target {
-        match self.route {
-            Route::Leader => Target::Broker(leader),
-            Route::Bootstrap => Target::Any,
-        }
-    }
-
-    fn call<T>(
-        &mut self,
-        leader: Option<NodeId>,
-        ask: impl FnOnce(&mut Client, Target) -> ClientResult<T>,
-    ) -> Result<T, Trouble> {
+    /// The leader of a partition, if it is worth asking.
+    fn asked_node(&self, topic: &TopicName, partition: PartitionIndex) -> Result<NodeId, Trouble> {
+        let leader = self.leader(topic, partition);
         let leader = leader.ok_or_else(|| Trouble::Passing("it has no leader".to_owned()))?;
-        if let Some(why) = self.silent.get(&leader) {
-            return Err(Trouble::Lasting(why.clone()));
+        match self.silent.get(&leader) {
+            Some(why) => Err(Trouble::Lasting(why.clone())),
+            None => Ok(leader),
         }
-        let target = self.target(leader);
-        ask(self.client, target).map_err(|error| {
-            let why = format!("its leader, node {}, does not answer: {error}", leader.0);
-            if self.is_last_attempt {
-                self.silent.insert(leader, why.clone());
-            }
-            Trouble::Passing(why)
-        })
+    }
+
+    fn unanswered(&mut self, leader: NodeId, error: &ClientError) -> Trouble {
+        let why = format!("its leader, node {}, does not answer: {error}", leader.0);
+        if self.is_last_attempt {
+            self.silent.insert(leader, why.clone());
+        }
+        Trouble::Passing(why)
     }
 
     const fn begin_attempts(&mut self) {
@@ -152,69 +164,67 @@ impl<'a> ClusterLogs<'a> {
     }
 
     /// Pauses and asks for the leaders anew. `false` when patience has run out.
-    fn again(&mut self, topic: &TopicName) -> bool {
+    fn again(&mut self, topics: &[&TopicName]) -> bool {
         let retry = self.retry.get_or_insert_with(|| Retry::within(PATIENCE));
         if self.is_last_attempt {
             return false;
         }
         self.is_impatient = self.is_impatient || !retry.again();
         self.is_last_attempt = self.is_impatient;
-        self.client.forget_topic(topic);
+        topics.iter().for_each(|it| self.client.forget_topic(it));
         // Without an answer the old leaders are tried again.
-        if let Ok(topic) = self.client.topic(topic, IfMissing::Fail) {
-            self.learn_leaders(&topic);
+        if self.client.learn_topics(topics.iter().copied()).is_err() {
+            return true;
+        }
+        for topic in topics {
+            match self.client.topic(topic, IfMissing::Fail) {
+                Ok(topic) => self.learn_leaders(&topic),
+                Err(ClientError::Refused { .. }) => {}
+                Err(_) => break,
+            }
         }
         true
     }
 
-    /// The offset of the mark in each of the partitions.
+    /// The offsets of the marks in each of the partitions, looked up in the order of the marks.
     fn offsets(
         &mut self,
-        topic: &TopicName,
-        partitions: &[PartitionIndex],
-        mark: LogMark,
-    ) -> Vec<Result<Offset, Failure>> {
-        let unanswered = Err(Trouble::Passing("its leader has left it out".to_owned()));
-        let mut found: BTreeMap<_, _> = partitions
-            .iter()
-            .map(|it| (*it, unanswered.clone()))
-            .into_btree();
-        let is_open = |it: &Result<Offset, Trouble>| matches!(it, Err(Trouble::Passing(_)));
+        partitions: &[PartitionName],
+        marks: &[LogMark],
+    ) -> Vec<Result<Vec<Offset>, Failure>> {
+        let mut found = vec![Err(Trouble::Passing(String::new())); partitions.len()];
+        let is_open = |it: &Result<Vec<Offset>, Trouble>| matches!(it, Err(Trouble::Passing(_)));
         self.begin_attempts();
         loop {
-            let mut by_leader: BTreeMap<_, Vec<_>> = BTreeMap::new();
-            for (index, _) in found.iter().filter(|it| is_open(it.1)) {
-                by_leader
-                    .entry(self.leader(topic, *index))
-                    .or_default()
-                    .push(*index);
-            }
-            for (leader, indexes) in by_leader {
-                for indexes in indexes.chunks(PARTITIONS_AT_ONCE) {
-                    found.extend(self.ask_offsets(leader, topic, indexes, mark));
+            let mut asked = Vec::new();
+            for (name, place) in partitions.iter().zip(&mut found).filter(|it| is_open(it.1)) {
+                match self.asked_node(&name.0, name.1) {
+                    Ok(leader) => asked.push((leader, (name, place))),
+                    Err(trouble) => *place = Err(trouble),
                 }
             }
-            if !found.values().any(is_open) || !self.again(topic) {
-                break;
+            for group in self.route.groups(asked) {
+                let routed = group
+                    .iter()
+                    .map(|(leader, it)| (it.0.clone(), self.route.target(*leader)));
+                let answers = offsets_at_once(self.client, &Vec::from_iter(routed), marks);
+                for ((leader, (_, place)), answer) in group.into_iter().zip(answers) {
+                    *place = answer.map_err(|it| self.trouble(leader, &it));
+                }
+            }
+            let open = partitions.iter().zip(&found).filter(|it| is_open(it.1));
+            let mut topics = Vec::from_iter(open.map(|(name, _)| &name.0));
+            topics.dedup();
+            if topics.is_empty() || !self.again(&topics) {
+                return Vec::from_iter(found.into_iter().map(|it| it.map_err(Failure::from)));
             }
         }
-        let told = |index| found.get(index).unwrap_or(&unanswered).clone();
-        let told = partitions.iter().map(told);
-        told.map(|it| it.map_err(Failure::from)).collect()
     }
 
-    fn ask_offsets(
-        &mut self,
-        leader: Option<NodeId>,
-        topic: &TopicName,
-        indexes: &[PartitionIndex],
-        mark: LogMark,
-    ) -> Vec<(PartitionIndex, Result<Offset, Trouble>)> {
-        let ask = |client: &mut Client, target| mark.ask(client, target, topic, indexes);
-        let read = |(index, offset): (_, Result<_, _>)| (index, offset.map_err(refusal));
-        match self.call(leader, ask) {
-            Ok(told) => told.into_iter().map(read).collect(),
-            Err(why) => indexes.iter().map(|it| (*it, Err(why.clone()))).collect(),
+    fn trouble(&mut self, leader: NodeId, unanswered: &Unanswered) -> Trouble {
+        match unanswered {
+            Unanswered::Refused(code) => refusal(*code),
+            Unanswered::Failed(error) => self.unanswered(leader, error),
         }
     }
 
@@ -230,10 +240,9 @@ impl<'a> ClusterLogs<'a> {
             max_bytes: i32::try_from(max_bytes).unwrap_or(i32::MAX),
             wait: FETCH_WAIT,
         };
-        let leader = self.leader(topic, from.0);
-        match self.call(leader, |client, target| {
-            reader.read(client, target, topic, from)
-        })? {
+        let leader = self.asked_node(topic, from.0)?;
+        let fetched = reader.read(self.client, self.route.target(leader), topic, from);
+        match fetched.map_err(|error| self.unanswered(leader, &error))? {
             Some(Fetched::Batches { bytes, aborted, .. }) if !bytes.is_empty() => {
                 Ok(Some(Read::Batches(bytes, aborted)))
             }
@@ -281,21 +290,22 @@ impl Logs for ClusterLogs<'_> {
 
     fn extents(
         &mut self,
-        topic: &TopicName,
-        partitions: &[PartitionIndex],
+        partitions: &[PartitionName],
         since_ms: Option<i64>,
     ) -> Vec<Result<Extent, Failure>> {
-        let mut ask = |mark| self.offsets(topic, partitions, mark);
-        let starts = ask(LogMark::committed(EARLIEST));
-        // Asked before the stable ends, so that only an open transaction puts a high watermark behind one.
-        let written = ask(LogMark::uncommitted(LATEST));
-        let ends = ask(LogMark::committed(LATEST));
+        let mut marks = vec![
+            LogMark::committed(EARLIEST),
+            // Asked before the stable end, so that only an open transaction puts a high watermark behind it.
+            LogMark::uncommitted(LATEST),
+            LogMark::committed(LATEST),
+        ];
         // Asked last: if no record is that young now, none before the end was.
-        let since = since_ms.map_or_else(|| starts.clone(), |ms| ask(LogMark::committed(ms)));
-        let answers = starts.into_iter().zip(ends).zip(since).zip(written);
-        let extents = answers.zip(partitions).map(|(answer, index)| {
-            let (((start, end), since), written) = answer;
-            let (start, written, end, since) = (start?, written?, end?, since?);
+        marks.extend(since_ms.map(LogMark::committed));
+        let answers = self.offsets(partitions, &marks).into_iter();
+        let extents = answers.zip(partitions).map(|(offsets, (_, index))| {
+            let offsets = offsets?;
+            let &[start, written, end] = offsets.first_chunk().expect("each mark has an offset");
+            let since = offsets.get(3).copied().unwrap_or(start);
             let since = if since < Offset::ZERO { end } else { since };
             Ok(Extent {
                 log: start..end,
@@ -306,6 +316,42 @@ impl Logs for ClusterLogs<'_> {
         extents.collect()
     }
 
+    fn hits_bytes(&self) -> usize {
+        self.hits_bytes
+    }
+
+    fn read_ahead(
+        &mut self,
+        (topic, partition, from): (&TopicName, PartitionIndex, Offset),
+        upcoming: &dyn Fn() -> Vec<Upcoming>,
+    ) {
+        let lacks = self.ahead.lacks(&(topic.clone(), partition), from);
+        let Some(first) = self.asked_node(topic, partition).ok().filter(|_| lacks) else {
+            return;
+        };
+        let target_of = |_: &Client, it: &PartitionName| {
+            let leader = leader_in(&self.leaders, &it.0, it.1)?;
+            let is_asked = !self.silent.contains_key(&leader)
+                && self.route.group_of(leader) == self.route.group_of(first);
+            is_asked.then(|| self.route.target(leader))
+        };
+        let upcoming = upcoming().into_iter().map(|it| chronik_client::Upcoming {
+            partition: it.partition,
+            ranges: it.ranges,
+            later: it.later,
+            is_backwards: it.is_backwards,
+            step_offsets: it.step_offsets,
+        });
+        let (upcoming, ahead) = (Vec::from_iter(upcoming), &mut self.ahead);
+        Reader::read_ahead(
+            Isolation::ReadCommitted,
+            self.client,
+            ahead,
+            (&upcoming, from),
+            &target_of,
+        );
+    }
+
     fn read(
         &mut self,
         topic: &TopicName,
@@ -313,43 +359,56 @@ impl Logs for ClusterLogs<'_> {
         from: Offset,
         max_bytes: usize,
     ) -> Result<Read, Failure> {
+        let name = (topic.clone(), partition);
+        if let Some((bytes, aborted)) = self.ahead.get(&name, from) {
+            return Ok(Read::Batches(bytes, aborted));
+        }
         self.begin_attempts();
         loop {
             match self.fetch(topic, (partition, from), max_bytes) {
-                Ok(Some(read)) => return Ok(read),
-                Ok(None) => {
-                    let start = self
-                        .offsets(topic, &[partition], LogMark::committed(EARLIEST))
-                        .pop();
-                    return start
-                        .expect("one partition was asked for")
-                        .map(Read::StartsAt);
+                Ok(Some(read)) => {
+                    self.ahead.resume(&name);
+                    return Ok(read);
                 }
-                Err(Trouble::Passing(_)) if self.again(topic) => {}
+                Ok(None) => {
+                    let start = self.offsets(&[name], &[LogMark::committed(EARLIEST)]).pop();
+                    let start = start.expect("one partition was asked for")?.pop();
+                    return Ok(Read::StartsAt(start.expect("one mark was asked for")));
+                }
+                Err(Trouble::Passing(_)) if self.again(&[topic]) => {}
                 Err(trouble) => return Err(trouble.into()),
             }
         }
     }
 
     fn candidates(&mut self, topic: &TopicName, question: &Question) -> Option<Candidates> {
-        let leader = self.leader(topic, question.partition().partition)?;
-        let asked = (leader, topic.clone());
-        if self.silent.contains_key(&leader) || self.unindexed.contains(&asked) {
-            return None;
+        self.ask_indexes(&[(topic, question)]).pop().flatten()
+    }
+
+    fn all_candidates(&mut self, questions: &[(&TopicName, Question)]) -> Vec<Option<Candidates>> {
+        self.ask_indexes(&Vec::from_iter(questions.iter().map(|it| (it.0, &it.1))))
+    }
+}
+
+impl Route {
+    const fn target(self, leader: NodeId) -> Target {
+        match self {
+            Self::Leader => Target::Broker(leader),
+            Self::Bootstrap => Target::Any,
         }
-        let request = OwnRequest::<{ ApiKey::Search.code() }>(question.encode().into());
-        let target = self.target(leader);
-        // The read that follows finds out what is wrong with a leader. A call that fails would end the connection.
-        let answer = match self.client.serves(target.clone(), &request).ok()? {
-            true => Answer::decode(&self.client.call(target, &request).ok()?.0),
-            false => Answer::NoIndex,
-        };
-        match answer {
-            Answer::Candidates(candidates) => return Some(candidates),
-            Answer::Later => {}
-            Answer::NoIndex | Answer::Setting(_) => drop(self.unindexed.insert(asked)),
+    }
+
+    /// The leaders of one group are asked together. On one connection, a leader that hangs would hold up the others.
+    fn group_of(self, leader: NodeId) -> Option<NodeId> {
+        (self == Self::Bootstrap).then_some(leader)
+    }
+
+    fn groups<T>(self, items: Vec<(NodeId, T)>) -> Vec<Vec<(NodeId, T)>> {
+        let mut groups: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for item in items {
+            groups.entry(self.group_of(item.0)).or_default().push(item);
         }
-        None
+        groups.into_values().collect()
     }
 }
 
@@ -359,6 +418,11 @@ impl From<Trouble> for Failure {
         let (Trouble::Passing(why) | Trouble::Lasting(why) | Trouble::Denied(why)) = trouble;
         Self { why, is_denied }
     }
+}
+
+fn leader_in(leaders: &Leaders, topic: &TopicName, partition: PartitionIndex) -> Option<NodeId> {
+    let index = usize::try_from(partition.0).ok()?;
+    *leaders.get(topic)?.get(index)?
 }
 
 fn refusal(code: i16) -> Trouble {

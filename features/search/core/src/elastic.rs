@@ -338,9 +338,13 @@ impl Serving<'_> {
         let (format, has_header) = (options.text("format")?, options.flag("v")?);
         let topics = self.topics(list, &mut options)?;
         options.end()?;
+        let names = topics.iter().flat_map(|topic| {
+            let indexes = (0..).map(PartitionIndex).take(topic.partitions);
+            indexes.map(|index| (topic.name.clone(), index))
+        });
+        let mut all = self.logs.extents(&Vec::from_iter(names), None).into_iter();
         let rows = topics.iter().map(|topic| {
-            let all: Vec<_> = (0..).map(PartitionIndex).take(topic.partitions).collect();
-            let extents = self.logs.extents(&topic.name, &all, None);
+            let extents = Vec::from_iter(all.by_ref().take(topic.partitions));
             let health = match extents.iter().all(Result::is_ok) {
                 true => "green",
                 false => "red",

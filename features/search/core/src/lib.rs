@@ -33,7 +33,7 @@ pub use chronik_schema::SchemaId;
 pub use cursor::{Cursor, Order};
 pub use decoding::{Decoded, Decoding, Fact, Known, Naming, Part, Schemas};
 pub use hint::Hints;
-pub use logs::{Extent, Failure, Health, Logs, Read, Topic, select};
+pub use logs::{Extent, Failure, HITS_BYTES, Health, Logs, Read, Topic, Upcoming, select};
 pub use query::{Query, QueryError};
 pub use syntax::{Operator, Syntax};
 pub use time::parse_time;

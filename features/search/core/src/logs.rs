@@ -9,6 +9,9 @@ use chronik_model::{Offset, PartitionIndex, TopicId, TopicName};
 use crate::decoding::Schemas;
 use crate::index::{Candidates, Question};
 
+/// [`Logs::hits_bytes`] of a search that shares the memory of a node.
+pub const HITS_BYTES: usize = 2 << 20;
+
 /// The partitions of a cluster. An error is a sentence for the person who searches, and comes after all retries.
 pub trait Logs: Schemas {
     /// Every topic.
@@ -23,13 +26,25 @@ pub trait Logs: Schemas {
     /// No node has answered.
     fn health(&mut self, topics: &[Topic]) -> Result<Health, String>;
 
-    /// The offsets of these partitions of a topic, in the same order. `since_ms` is for [`Extent::since`].
+    /// The offsets of these partitions, in the same order. `since_ms` is for [`Extent::since`].
     fn extents(
         &mut self,
-        topic: &TopicName,
-        partitions: &[PartitionIndex],
+        partitions: &[(TopicName, PartitionIndex)],
         since_ms: Option<i64>,
     ) -> Vec<Result<Extent, Failure>>;
+
+    /// The memory for hits that wait for their turn. With more, a walk takes longer steps.
+    fn hits_bytes(&self) -> usize {
+        HITS_BYTES
+    }
+
+    /// Comes before each [`Self::read`]. `upcoming` tells what is read from there on, first of that partition.
+    fn read_ahead(
+        &mut self,
+        _next: (&TopicName, PartitionIndex, Offset),
+        _upcoming: &dyn Fn() -> Vec<Upcoming>,
+    ) {
+    }
 
     /// Batches from an offset before the stable end: at least one, and about `max_bytes` at most.
     ///
@@ -45,6 +60,26 @@ pub trait Logs: Schemas {
 
     /// Asks the index of a partition of this topic, once. After `None` the walk reads on, and asks again later.
     fn candidates(&mut self, topic: &TopicName, question: &Question) -> Option<Candidates>;
+
+    /// The same for several partitions.
+    fn all_candidates(&mut self, questions: &[(&TopicName, Question)]) -> Vec<Option<Candidates>> {
+        Vec::from_iter(questions.iter().map(|it| self.candidates(it.0, &it.1)))
+    }
+}
+
+/// What a walk is going to read of one partition.
+#[derive(Debug, Clone)]
+pub struct Upcoming {
+    /// The partition.
+    pub partition: (TopicName, PartitionIndex),
+    /// In the order in which they are read.
+    pub ranges: Vec<Range<Offset>>,
+    /// Offsets that may follow them.
+    pub later: Range<Offset>,
+    /// Whether each range is read in steps from its end to its start.
+    pub is_backwards: bool,
+    /// How many offsets the next step has.
+    pub step_offsets: usize,
 }
 
 /// Why a partition can not be searched.

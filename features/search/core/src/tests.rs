@@ -120,11 +120,10 @@ impl Logs for Stored {
 
     fn extents(
         &mut self,
-        _topic: &TopicName,
-        partitions: &[PartitionIndex],
+        partitions: &[(TopicName, PartitionIndex)],
         since_ms: Option<i64>,
     ) -> Vec<Result<Extent, Failure>> {
-        let extent = |partition: &PartitionIndex| {
+        let extent = |(_, partition): &(TopicName, PartitionIndex)| {
             let log = self.log(*partition)?;
             let young = log
                 .views()

@@ -8,6 +8,7 @@
 mod coverage;
 mod remarks;
 mod skipping;
+mod upcoming;
 mod window;
 
 use std::cmp::Reverse;
@@ -27,9 +28,6 @@ use crate::matcher::Matcher;
 use crate::query::{Position, Query, QueryError};
 pub use coverage::{Coverage, Covered};
 use window::{Stride, Window};
-
-/// Hits that wait for their turn take about this much, shared among the lanes.
-const HELD_BYTES: usize = 2 << 20;
 
 const NOTHING: Extent = Extent {
     log: Offset::ZERO..Offset::ZERO,
@@ -53,7 +51,11 @@ pub struct Walk {
     reading: Option<(usize, Window)>,
     may_read: bool,
     has_moved: bool,
+    /// Whether the indexes of all lanes were asked with this plan.
+    has_asked_all: bool,
     held_bytes: usize,
+    /// What the hits of all lanes may take.
+    hits_bytes: usize,
     /// What the hits of one lane may take, though it always holds one.
     share_bytes: usize,
     read_bytes: u64,
@@ -123,19 +125,19 @@ impl Walk {
             for lane in &mut own {
                 lane.held_back = topic.held_back.remove(&lane.partition.0);
             }
-            let mut new: Vec<_> = own.iter_mut().filter(|it| it.place.is_none()).collect();
-            let indexes: Vec<_> = new.iter().map(|it| it.partition).collect();
-            let extents = logs.extents(&topic.name, &indexes, since_ms);
-            assert_eq!(extents.len(), new.len(), "each partition has an answer");
-            for (lane, extent) in new.iter_mut().zip(extents) {
-                match extent {
-                    Ok(extent) => lane.begin(&extent, &cursor.query),
-                    // No record of it could match, so its offsets do not matter.
-                    Err(_) if !lane.can_match(&cursor.query) => lane.begin(&NOTHING, &cursor.query),
-                    Err(failure) => lane.failure = Some(failure),
-                }
-            }
             lanes.append(&mut own);
+        }
+        let new = Vec::from_iter(lanes.iter_mut().filter(|it| it.place.is_none()));
+        let names = Vec::from_iter(new.iter().map(|it| (it.topic.clone(), it.partition)));
+        let extents = logs.extents(&names, since_ms);
+        assert_eq!(extents.len(), new.len(), "each partition has an answer");
+        for (lane, extent) in new.into_iter().zip(extents) {
+            match extent {
+                Ok(extent) => lane.begin(&extent, &cursor.query),
+                // No record of it could match, so its offsets do not matter.
+                Err(_) if !lane.can_match(&cursor.query) => lane.begin(&NOTHING, &cursor.query),
+                Err(failure) => lane.failure = Some(failure),
+            }
         }
         let open = (0..).zip(&lanes).filter(|(_, lane)| lane.has_rest());
         let turns: BinaryHeap<_> = open.map(|it| (i64::MAX, false, Reverse(it.0))).collect();
@@ -146,7 +148,8 @@ impl Walk {
                 .iter()
                 .map(|it| decoding(&it.name))
                 .into_btree(),
-            share_bytes: HELD_BYTES / turns.len().max(1),
+            hits_bytes: logs.hits_bytes(),
+            share_bytes: logs.hits_bytes() / turns.len().max(1),
             plan: Plan::of(&cursor.query, cursor.doubts.is_empty()),
             cursor,
             matcher,
@@ -155,6 +158,7 @@ impl Walk {
             reading: None,
             may_read: true,
             has_moved: false,
+            has_asked_all: false,
             held_bytes: 0,
             read_bytes: 0,
             scratch: Decompressor::new(),
@@ -253,8 +257,11 @@ impl Walk {
 
     fn read(&mut self, logs: &mut dyn Logs) {
         let (index, mut window) = self.reading.take().expect("a lane is being read");
-        let lane = self.lanes.get_mut(index).expect("a turn names a lane");
         let (from, max_bytes) = window.next_read();
+        let lane = self.lanes.get(index).expect("a turn names a lane");
+        let upcoming = || self.upcoming(index, &window);
+        logs.read_ahead((&lane.topic, lane.partition, from), &upcoming);
+        let lane = self.lanes.get_mut(index).expect("a turn names a lane");
         let taken = match logs.read(&lane.topic, lane.partition, from, max_bytes) {
             Ok(Read::Batches(bytes, aborted)) => {
                 self.read_bytes += bytes.len() as u64;
@@ -308,7 +315,7 @@ impl Walk {
     fn close(&mut self, index: usize, window: Window) {
         let found = window.finish();
         // Single hits are larger than their shares. The other lanes read theirs again when they have the turn.
-        if self.held_bytes > HELD_BYTES {
+        if self.held_bytes > self.hits_bytes {
             for lane in &mut self.lanes {
                 lane.hits.clear();
                 lane.doubts.clear();
@@ -354,6 +361,7 @@ impl Walk {
         if self.cursor.doubts.is_empty() && !doubts.is_empty() {
             self.plan = Plan::of(&self.cursor.query, false);
             self.lanes.iter_mut().for_each(|it| it.candidates = None);
+            self.has_asked_all = false;
         }
         self.cursor.doubts += doubts;
     }

@@ -270,8 +270,7 @@ impl Logs for Log<'_> {
 
     fn extents(
         &mut self,
-        _: &TopicName,
-        partitions: &[PartitionIndex],
+        partitions: &[(TopicName, PartitionIndex)],
         _: Option<i64>,
     ) -> Vec<Result<Extent, Unreadable>> {
         vec![

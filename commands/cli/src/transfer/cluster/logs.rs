@@ -1,17 +1,17 @@
 //! Partitions, read as a `read_committed` consumer reads them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use chronik_client::calls::{self, ByPartition};
+use chronik_client::calls::{self, ByPartition, PartitionName};
 use chronik_client::{
     Aborted, Call, ClientError, ClientResult, Fetched, IfMissing, Isolation, LogMark, Reader,
-    Target, Topic, check,
+    Target, Topic, check, offsets_at_once,
 };
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, Offset, PartitionIndex, TopicName};
 
-use super::Cluster;
+use super::{Cluster, learn_leaders};
 
 const READER: Reader = Reader {
     isolation: Isolation::ReadCommitted,
@@ -19,8 +19,6 @@ const READER: Reader = Reader {
     max_bytes: 1 << 20,
     wait: Duration::from_millis(500),
 };
-/// Most partitions of one ListOffsets.
-const PARTITIONS_AT_ONCE: usize = 1_000;
 
 /// A partition by the name of its topic.
 pub(crate) type Named<'a> = (&'a TopicName, i32);
@@ -74,29 +72,28 @@ impl Cluster {
         mark: LogMark,
         found: &mut [Vec<Result<i64, String>>],
     ) {
-        let mut by_leader: BTreeMap<NodeId, Vec<_>> = BTreeMap::new();
+        let (mut routed, mut places) = (Vec::new(), Vec::new());
         for (topic, found) in topics.iter().zip(found) {
             for (partition, place) in topic.partitions.iter().zip(found) {
                 if let Some(leader) = partition.leader.filter(|_| place.is_err()) {
-                    let name = (topic.name.clone(), partition.index);
-                    by_leader.entry(leader).or_default().push((name, place));
+                    routed.push((
+                        (topic.name.clone(), partition.index),
+                        Target::Broker(leader),
+                    ));
+                    places.push(place);
                 }
             }
         }
-        let refused = |code| ClientError::refused("read its offsets", code, None).to_string();
-        let chunks = (by_leader.iter_mut())
-            .flat_map(|(leader, all)| all.chunks_mut(PARTITIONS_AT_ONCE).map(|it| (*leader, it)));
-        for (leader, asked) in chunks {
-            let names = asked.iter().map(|it| it.0.clone());
-            let told = self.client.call(Target::Broker(leader), &mark.call(names));
-            for (name, place) in asked {
-                **place = match told.as_ref().map(|it| it.get(name)) {
-                    Ok(Some(Ok(offset))) if offset.0 >= 0 => Ok(offset.0),
-                    Ok(Some(answer)) => Err(refused(answer.err().unwrap_or(0))),
-                    Ok(None) => continue,
-                    Err(error) => Err(error.to_string()),
-                };
-            }
+        let (what, told) = (
+            "read its offsets",
+            offsets_at_once(&mut self.client, &routed, &[mark]),
+        );
+        for (place, told) in places.into_iter().zip(told) {
+            *place = match told.map(|it| it.first().map_or(-1, |it| it.0)) {
+                Ok(offset) if offset >= 0 => Ok(offset),
+                Ok(_) => Err(ClientError::refused(what, 0, None).to_string()),
+                Err(why) => Err(why.into_error(what).to_string()),
+            };
         }
     }
 
@@ -106,16 +103,26 @@ impl Cluster {
     }
 
     /// The same for any mark.
-    pub fn mark(&mut self, (topic, index): Named<'_>, mark: LogMark) -> ClientResult<i64> {
-        let what = &format!("read the offsets of {topic} [{index}]");
-        let indexes = [PartitionIndex(index)];
+    pub fn mark(&mut self, named: Named<'_>, mark: LogMark) -> ClientResult<i64> {
+        self.marks(named, [mark]).map(|[offset]| offset)
+    }
+
+    /// The same for several, which are looked up in their order.
+    pub fn marks<const N: usize>(
+        &mut self,
+        (topic, index): Named<'_>,
+        marks: [LogMark; N],
+    ) -> ClientResult<[i64; N]> {
         self.with_retries(Some(topic), |it| {
-            let leader = it.leader((topic, index))?;
-            match mark.ask(&mut it.client, leader, topic, &indexes)?.pop() {
-                Some((_, Ok(offset))) => Ok(offset.0),
-                Some((_, Err(code))) => Err(ClientError::refused(what, code, None)),
-                None => Err(ClientError::cannot(what, "its leader leaves it out")),
-            }
+            let routed = (
+                (topic.clone(), PartitionIndex(index)),
+                it.leader((topic, index))?,
+            );
+            let told = offsets_at_once(&mut it.client, &[routed], &marks).pop();
+            let told = told.expect("one partition was asked for");
+            let told =
+                told.map_err(|it| it.into_error(format!("read the offsets of {topic} [{index}]")))?;
+            Ok(std::array::from_fn(|at| told[at].0))
         })
     }
 
@@ -182,7 +189,34 @@ impl Cluster {
         let (found, found_end) = self.with_retries(Some(topic), |it| {
             it.call_leader((topic, index), &call, what)
         })?;
-        Ok(found.0 == epoch && found_end.0 >= end)
+        Ok(is_same_history((found, found_end), (epoch, end)))
+    }
+
+    /// Those of these for which [`Self::has_history`] is true, as far as one round trip tells.
+    pub fn known_histories(
+        &mut self,
+        ends: &BTreeMap<PartitionName, (i32, i64)>,
+    ) -> BTreeSet<(PartitionName, (i32, i64))> {
+        drop(learn_leaders(&mut self.client, ends.keys().map(|it| &it.0)));
+        let routed = Vec::from_iter(ends.keys().filter_map(|it| {
+            Some((
+                it.clone(),
+                Target::Broker(self.client.known_leader(&it.0, it.1)?),
+            ))
+        }));
+        let told = self.client.call_leaders(&routed, |names| {
+            let epoch =
+                |it: &PartitionName| (it.clone(), LeaderEpoch::NONE, LeaderEpoch(ends[it].0));
+            vec![calls::epoch_ends(&Vec::from_iter(names.iter().map(epoch)))]
+        });
+        let known = routed
+            .into_iter()
+            .zip(told)
+            .filter_map(|((name, _), told)| {
+                let end = ends[&name];
+                is_same_history(told.ok()?.pop()?, end).then_some((name, end))
+            });
+        known.into_btree()
     }
 
     /// Whether the leader has batches for an offset below the stable end. It is false at the first KAFKA_STORAGE_ERROR.
@@ -225,4 +259,9 @@ impl Cluster {
             ClientError::cannot(format!("read {topic} [{index}]"), "it has no leader")
         })
     }
+}
+
+/// Whether a log whose leader has `told` where an epoch ends still has a batch of `epoch` that ended at `end`.
+const fn is_same_history(told: (LeaderEpoch, Offset), (epoch, end): (i32, i64)) -> bool {
+    told.0.0 == epoch && told.1.0 >= end
 }

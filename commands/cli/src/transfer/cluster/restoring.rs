@@ -1,20 +1,71 @@
 //! The steps of Chronik's Restore request.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
 use bytes::Bytes;
-use chronik_client::{ClientError, ClientResult, Target, check};
+use chronik_client::{ClientError, ClientResult, InFlight, Target, check};
 use chronik_model::{ErrorCode, Offset, TopicId, TopicName, TopicPartition};
 use chronik_protocol::ApiKey;
-use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::restore::{
     BeginRestore, DescribedTopic, RestoreRequest, RestoreResponse,
 };
+use chronik_protocol::own::{OwnRequest, OwnResponse};
 
-use super::{Cluster, OFFSETS_TOPIC};
+use super::{Cluster, OFFSETS_TOPIC, may_pass};
 
 /// A partition that is being restored, with the name of its topic.
 pub(crate) type Closed<'a> = (&'a TopicName, TopicPartition);
+
+type Request = OwnRequest<{ ApiKey::Restore.code() }>;
+
+/// A request to the leader of a partition that is being restored. It may be repeated without harm.
+#[derive(Debug)]
+pub struct FillStep<'a> {
+    closed: Closed<'a>,
+    request: Request,
+    is_trim: bool,
+}
+
+impl<'a> FillStep<'a> {
+    /// Appends batches if the log ends `at` that offset. Its answer is the end, which is committed. An empty log starts at `begin`.
+    #[must_use]
+    pub fn append(closed: Closed<'a>, (begin, at): (i64, i64), records: Bytes) -> Self {
+        let request = RestoreRequest::Append {
+            partition: closed.1,
+            begin: Offset(begin),
+            at: Offset(at),
+            records,
+        };
+        Self {
+            closed,
+            request: OwnRequest(request.encode()),
+            is_trim: false,
+        }
+    }
+
+    /// Moves the log start on all replicas in sync. Its answer is `None` if the leader's log ends before that.
+    #[must_use]
+    pub fn trim(closed: Closed<'a>, start: i64) -> Self {
+        let request = RestoreRequest::Trim {
+            partition: closed.1,
+            start: Offset(start),
+        };
+        Self {
+            closed,
+            request: OwnRequest(request.encode()),
+            is_trim: true,
+        }
+    }
+
+    fn outcome(&self, response: ClientResult<OwnResponse>) -> ClientResult<Option<i64>> {
+        let answer = decoded(&response?)?;
+        if self.is_trim && answer.error_code == ErrorCode::OffsetOutOfRange.code() {
+            return Ok(None);
+        }
+        accepted(&answer, restoring(self.closed)).map(|()| Some(answer.offset.0))
+    }
+}
 
 impl Cluster {
     /// Whether the cluster is one of Chronik that can restore.
@@ -49,39 +100,32 @@ impl Cluster {
         })
     }
 
-    /// Appends batches if the log ends `at` that offset. Returns its end, which is committed. An empty log starts at `begin`.
-    pub fn append(
-        &mut self,
-        closed: Closed<'_>,
-        (begin, at): (i64, i64),
-        records: Bytes,
-    ) -> ClientResult<i64> {
-        let request = RestoreRequest::Append {
-            partition: closed.1,
-            begin: Offset(begin),
-            at: Offset(at),
-            records,
-        };
+    /// The answer to each step. All are under way together, and those of one partition are carried out in their order.
+    pub fn fill(&mut self, steps: &[FillStep<'_>]) -> ClientResult<Vec<Option<i64>>> {
+        let mut answers = vec![None; steps.len()];
+        let mut open = Vec::from_iter(steps.iter().enumerate());
         self.with_retries(None, |it| {
-            let answer = it.ask_leader(closed, &request)?;
-            accepted(&answer, restoring(closed))?;
-            Ok(answer.offset.0)
-        })
-    }
-
-    /// Moves the log start on all replicas in sync. `false` if the leader's log ends before that.
-    pub fn trim(&mut self, closed: Closed<'_>, start: i64) -> ClientResult<bool> {
-        let request = RestoreRequest::Trim {
-            partition: closed.1,
-            start: Offset(start),
-        };
-        self.with_retries(None, |it| {
-            let answer = it.ask_leader(closed, &request)?;
-            if answer.error_code == ErrorCode::OffsetOutOfRange.code() {
-                return Ok(false);
+            let calls = open
+                .iter()
+                .map(|(_, step)| Ok((it.hidden_leader(step.closed)?, step.request.clone())));
+            let calls = calls.collect::<ClientResult<Vec<_>>>()?;
+            let responses = it.client.call_all(&calls, InFlight::WRITES);
+            let (mut failed, mut failure) = (BTreeSet::new(), None);
+            for ((at, step), response) in std::mem::take(&mut open).into_iter().zip(responses) {
+                match step.outcome(response) {
+                    Ok(answer) if !failed.contains(&step.closed.1) => answers[at] = answer,
+                    Ok(_) => open.push((at, step)),
+                    Err(error) if may_pass(&error) => {
+                        failed.insert(step.closed.1);
+                        failure.get_or_insert(error);
+                        open.push((at, step));
+                    }
+                    Err(error) => return Err(error),
+                }
             }
-            accepted(&answer, restoring(closed)).map(|()| true)
-        })
+            failure.map_or(Ok(()), Err)
+        })?;
+        Ok(answers)
     }
 
     /// Opens the topics to clients.
@@ -99,11 +143,7 @@ impl Cluster {
         Ok(answer.topic)
     }
 
-    fn ask_leader(
-        &mut self,
-        closed: Closed<'_>,
-        request: &RestoreRequest,
-    ) -> ClientResult<RestoreResponse> {
+    fn hidden_leader(&mut self, closed: Closed<'_>) -> ClientResult<Target> {
         let (
             name,
             TopicPartition {
@@ -126,14 +166,18 @@ impl Cluster {
         let leader = leaders.and_then(|(leaders, index)| *leaders.get(index)?);
         let leader =
             leader.ok_or_else(|| ClientError::cannot(restoring(closed), "it has no leader"))?;
-        self.ask(Target::Broker(leader), request)
+        Ok(Target::Broker(leader))
     }
 
     fn ask(&mut self, target: Target, request: &RestoreRequest) -> ClientResult<RestoreResponse> {
-        let request = OwnRequest::<{ ApiKey::Restore.code() }>(request.encode());
-        let answer = RestoreResponse::decode(&self.client.call(target, &request)?.0);
-        answer.map_err(|error| ClientError::cannot("read the answer to Restore", error))
+        let request: Request = OwnRequest(request.encode());
+        decoded(&self.client.call(target, &request)?)
     }
+}
+
+fn decoded(response: &OwnResponse) -> ClientResult<RestoreResponse> {
+    let answer = RestoreResponse::decode(&response.0);
+    answer.map_err(|error| ClientError::cannot("read the answer to Restore", error))
 }
 
 fn restoring((name, partition): Closed<'_>) -> String {

@@ -17,7 +17,7 @@ use crate::doubt::Doubts;
 
 /// Bytes of one read.
 const READ_BYTES: Range<usize> = (16 << 10)..(1 << 20);
-/// A window has about this many bytes at most. What was read of it is read again if a page ends first.
+/// A window has about this many bytes at most, or twice what its hits may take. What was read of it is read again if a page ends first.
 const WINDOW_BYTES: usize = 4 << 20;
 /// A window is at most so many times as long as the one before.
 const GROWTH: usize = 4;
@@ -41,6 +41,10 @@ impl Stride {
         offsets: 32,
         bytes: 64 << 10,
     };
+
+    pub(super) const fn offsets(self) -> usize {
+        self.offsets
+    }
 }
 
 /// The offsets of one partition that are being read, and their hits so far.
@@ -118,6 +122,11 @@ impl Window {
         (self.done.end, bytes.clamp(READ_BYTES.start, READ_BYTES.end))
     }
 
+    /// The offsets that it has read and those that are left, once it has begun.
+    pub(super) fn progress(&self) -> Option<(Range<Offset>, Range<Offset>)> {
+        (self.read_bytes > 0).then(|| (self.done.clone(), self.done.end..self.end))
+    }
+
     /// Matches the batches of that read.
     ///
     /// # Errors
@@ -165,7 +174,7 @@ impl Window {
         let matched_bytes = self.hits_bytes + self.dropped.map_or(0, |it| it.0);
         // In thousandths, how much longer the next window may be before it reads or finds too much.
         let room = |most: usize, used: usize| most.saturating_mul(1_000) / used.max(1);
-        let factor = room(WINDOW_BYTES, self.read_bytes)
+        let factor = room(WINDOW_BYTES.max(2 * self.share_bytes), self.read_bytes)
             .min(room(self.share_bytes, matched_bytes))
             .min(GROWTH * 1_000);
         let scaled = |count: usize| count.saturating_mul(factor).div_ceil(1_000).max(1);
