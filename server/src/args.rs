@@ -172,7 +172,19 @@ struct Recover {
 
 /// `cluster recover` stands among client commands, but only the server can read a data directory.
 pub(crate) fn command() -> clap::Command {
-    Cli::command().mut_subcommand("cluster", |cluster| cluster.subcommand(Recover::command()))
+    let root = Cli::command();
+    with_yes(root.mut_subcommand("cluster", |cluster| cluster.subcommand(Recover::command())))
+}
+
+/// Gives `--yes` to the commands that delete without asking, so that a script can pass it to all that delete.
+fn with_yes(command: clap::Command) -> clap::Command {
+    let deletes = matches!(command.get_name(), "delete" | "prune" | "remove");
+    if !deletes || command.get_arguments().any(|it| it.get_id() == "yes") {
+        return command.mut_subcommands(with_yes);
+    }
+    let yes = clap::Arg::new("yes").long("yes").short('y');
+    let yes = yes.action(clap::ArgAction::SetTrue);
+    command.arg(yes.help("Has no effect: this command never asks"))
 }
 
 /// What a parsed command line asks for.

@@ -152,3 +152,18 @@ def test_a_change_that_weakens_durability_shows_its_warning(server: ChronikBroke
     person.click("Preview")
     person.click("Revert")
     person.sees(weak, warning)
+
+
+def test_the_page_of_teams_shows_their_use_beside_their_limits(start_broker, visit):
+    broker = start_broker(SMALL)
+    entry = {
+        "name": "ads",
+        "prefix": "ads.",
+        "users": [MARKUP.replace(":", "").replace(";", "")],
+        "limits": {"partitions": 4},
+    }
+    output_of(broker.bootstrap, "apply", "-", input=json.dumps({"teams": [entry]}))
+    create_topic(broker.bootstrap, "ads.t", 3)
+    person = visit(broker, "teams")
+    person.sees("3 of 4", person.rows("Teams"))
+    person.check_page()

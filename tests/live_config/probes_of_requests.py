@@ -25,7 +25,7 @@ def is_served(lab: Lab, padding: int = 0) -> bool:
     return True
 
 
-@probe_each({"max.connections": 1, "max.connections.per.ip": 1})
+@probe_each({"max.connections": 1, "max.connections.per.ip": 1, "chronik.max.connections.per.user": 1})
 def connections_are_refused(lab: Lab, key: str, value: int):
     # The connection over which the change is taken back.
     lab.ask("ApiVersions", version=0)

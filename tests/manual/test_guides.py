@@ -49,6 +49,7 @@ def test_the_tutorial_does_what_it_shows(terminal: Terminal) -> None:
         "use/stuck-records.md",
         "operate/client-metrics.md",
         "operate/apply.md",
+        "operate/teams.md",
         "use/console.md",
         "use/schema-commands.md",
     ],

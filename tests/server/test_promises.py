@@ -179,7 +179,7 @@ def test_the_log_names_a_key_without_effect_that_any_client_sets(start_broker):
 @pytest.mark.parametrize(
     ("key", "value", "advice"),
     [
-        ("create.topic.policy.class.name", "a.Policy", "chronik acl create"),
+        ("create.topic.policy.class.name", "a.Policy", "`teams` in a file for `chronik apply`"),
         ("log.message.timestamp.difference.max.ms", "1000", "log.message.timestamp.before.max.ms"),
         ("listener.name.plaintext.max.connections", "50", "max.connections for all"),
         ("ssl.trustmanager.algorithm", "Spiffe", "ssl.truststore"),

@@ -346,7 +346,7 @@ def test_ids_above_their_limit_are_loaded_and_work_and_only_new_ones_are_refused
     create_topic(broker.bootstrap, "orders")
     before = flink_ids.create(broker.bootstrap, names)
     restart_at_the_limit(broker, "new ids are refused")
-    assert answer_code(broker, init("new"), 4) == POLICY_VIOLATION
+    assert answer_code(broker, init(f"{names[-1]}-1"), 4) == POLICY_VIOLATION
     assert flink_ids.create(broker.bootstrap, names) == [(own, epoch + 1) for own, epoch in before]
     flink_ids.create(broker.bootstrap, names[:10], "orders", [0])
     # A full kind does not stop the others.
@@ -355,7 +355,7 @@ def test_ids_above_their_limit_are_loaded_and_work_and_only_new_ones_are_refused
 
     broker.properties["transactional.id.expiration.ms"] = "1000"
     broker.restart()
-    assert final_code(lambda: answer_code(broker, init("new"), 4), PATIENCE_S, {POLICY_VIOLATION}) == 0
+    assert final_code(lambda: answer_code(broker, init(f"{names[-1]}-1"), 4), PATIENCE_S, {POLICY_VIOLATION}) == 0
     watch("the expiry", lambda: state_of(broker, "transactional_ids"), lambda it: it == 0)
     Producer({"bootstrap.servers": broker.bootstrap, "transactional.id": "real"}).init_transactions(PATIENCE_S)
 
@@ -364,9 +364,9 @@ def test_at_their_limit_new_groups_are_refused_until_some_are_deleted(start_brok
     broker = start_broker(SETTINGS)
     add_offsets(broker, clients_of(broker), 2 * PARTITIONS)
     restart_at_the_limit(broker, "new groups are refused")
-    assert answer_code(broker, commit("new"), -2) == answer_code(broker, join("new"), 0) == POLICY_VIOLATION
+    assert answer_code(broker, commit("report-9"), -2) == answer_code(broker, join("report-9"), 0) == POLICY_VIOLATION
     for protocol in ("classic", "consumer"):
-        consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "new", "group.protocol": protocol})
+        consumer = Consumer({"bootstrap.servers": broker.bootstrap, "group.id": "report-9", "group.protocol": protocol})
         consumer.subscribe(["orders"])
         told = consumer.poll(PATIENCE_S)
         consumer.close()
@@ -374,7 +374,7 @@ def test_at_their_limit_new_groups_are_refused_until_some_are_deleted(start_brok
     assert answer_code(broker, commit("report-0"), -2) == 0
     for group in ("report-0", "report-1"):
         output_of(broker.bootstrap, "group", "delete", group)
-    assert final_code(lambda: answer_code(broker, commit("new"), -2), PATIENCE_S, {POLICY_VIOLATION}) == 0
+    assert final_code(lambda: answer_code(broker, commit("report-9"), -2), PATIENCE_S, {POLICY_VIOLATION}) == 0
 
 
 def test_at_their_limit_new_members_are_refused_and_known_ones_may_join_again(start_broker):

@@ -351,6 +351,7 @@ const fn target(resource: &ConfigResource) -> Target {
         ConfigResource::Topic(_)
         | ConfigResource::Group(_)
         | ConfigResource::Subscription(_)
+        | ConfigResource::Team(_)
         | ConfigResource::BrokerDefault => Target::Controller,
     }
 }
@@ -362,6 +363,7 @@ fn title(resource: &ConfigResource) -> String {
         ConfigResource::BrokerLogger(node) => format!("the loggers of broker {}", node.0),
         ConfigResource::Group(group) => format!("group {group}"),
         ConfigResource::Subscription(name) => format!("subscription {name}"),
+        ConfigResource::Team(name) => format!("team {name}"),
         ConfigResource::BrokerDefault => "all brokers".to_owned(),
     }
 }

@@ -15,6 +15,7 @@ pub mod queues;
 pub mod quotas;
 pub mod records;
 pub mod tables;
+pub mod teams;
 pub mod tokens;
 pub mod topics;
 pub mod traffic;

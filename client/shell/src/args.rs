@@ -138,7 +138,7 @@ pub fn parse_offset(text: &str) -> Result<Offset, String> {
 /// What was expected.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
     let number = text.trim_end_matches(char::is_alphabetic);
-    let unit = ["", "K", "M", "G"]
+    let unit = ["", "K", "M", "G", "T"]
         .iter()
         .position(|unit| text[number.len()..].eq_ignore_ascii_case(unit));
     let rate = number.parse::<u64>().ok().zip(unit);

@@ -93,7 +93,7 @@ pub(crate) struct RestoreOptions {
     /// Groups whose offsets and settings are restored, with * for any characters, or `none` [default: all; with --as none].
     #[arg(long, value_delimiter = ',', value_name = "GROUP")]
     pub(crate) groups: Vec<String>,
-    /// Whether ACLs and quotas are restored [default: all, if all topics come back to a cluster without others].
+    /// Whether ACLs, quotas and teams are restored [default: all, if all topics come back to a cluster without others].
     #[arg(long, value_enum, value_name = "WHICH")]
     pub(crate) rules: Option<Rules>,
     /// Leave so many offsets of each partition unused, so that an offset of a lost record names no new one [default: 1000000000, and 10000 for each second since the snapshot; with --as 0].

@@ -176,7 +176,7 @@ fn write_ids(
     transactional_ids::write(copier.backup, ids, copier.number, reusable)
 }
 
-/// Adds ACLs and quotas, and finds out whether ACLs hide topics or groups. Brokers just leave those out of their lists.
+/// Adds ACLs, quotas and teams, and finds out whether ACLs hide topics or groups. Brokers just leave those out of their lists.
 fn read_rules(
     args: &CreateArgs,
     snapshot: &mut Snapshot,
@@ -193,8 +193,16 @@ fn read_rules(
         ))?,
     }
     match cluster.quotas()? {
-        Ok(quotas) => snapshot.quotas = quotas,
-        Err(why) => omissions.denied(format!("the snapshot has no quotas: {why}"))?,
+        Ok(quotas) => {
+            snapshot.quotas = quotas;
+            // They need the same permission.
+            let teams = cluster.teams()?;
+            let teams = teams
+                .iter()
+                .map(|it| (it.name.clone(), it.settings.clone()));
+            snapshot.teams.extend(teams);
+        }
+        Err(why) => omissions.denied(format!("the snapshot has no quotas or teams: {why}"))?,
     }
     Ok(())
 }

@@ -46,6 +46,9 @@ pub(crate) struct Snapshot {
     /// By entity.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) quotas: Vec<Quota>,
+    /// The settings of each team, by its name.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) teams: BTreeMap<String, Settings>,
     /// What else it lacks, such as ACLs or transactional ids, one line each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) rules_missing: Vec<String>,

@@ -1,4 +1,4 @@
-//! `apply` and `export`: topics, users, ACLs, quotas and the settings of groups as YAML files.
+//! `apply` and `export`: topics, users, ACLs, quotas, teams and the settings of groups as YAML files.
 //!
 //! The files are read into a [`Wanted`], and the cluster into a [`Current`]. A pure function makes a plan of the two.
 //! The brokers validate the whole plan, as far as Kafka's protocol allows, before its first change is made. Hundreds of changes share a
@@ -15,6 +15,7 @@ mod omissions;
 mod plan;
 mod settings;
 mod strimzi;
+mod teams;
 #[cfg(test)]
 mod tests;
 mod wanted;
@@ -55,7 +56,7 @@ pub struct ApplyArgs {
     /// Remove the other settings, ACLs, quotas and mechanisms of the topics, groups, principals and clients in the files.
     #[arg(long)]
     prune: bool,
-    /// Delete everything of these kinds that the files do not list, except internal topics, and your own user with its permissions. Of groups, only the settings go.
+    /// Delete everything of these kinds that the files do not list, except internal topics, and your own user with its permissions. Of groups, only the settings go, and a team leaves its topics.
     #[arg(long, value_enum, value_delimiter = ',', value_name = "KINDS")]
     delete_unlisted: Vec<Kind>,
     /// Allow changes that destroy records, such as a lower retention, more partitions of a compacted topic, or the deletion of a topic.
@@ -80,6 +81,7 @@ enum Kind {
     Acls,
     Quotas,
     Groups,
+    Teams,
 }
 
 described! {
@@ -98,12 +100,13 @@ described! {
 }
 
 impl Kind {
-    const ALL: [Self; 5] = [
+    const ALL: [Self; 6] = [
         Self::Topics,
         Self::Users,
         Self::Acls,
         Self::Quotas,
         Self::Groups,
+        Self::Teams,
     ];
 
     const fn name(self) -> &'static str {
@@ -113,6 +116,7 @@ impl Kind {
             Self::Acls => "acls",
             Self::Quotas => "quotas",
             Self::Groups => "groups",
+            Self::Teams => "teams",
         }
     }
 }
@@ -191,7 +195,12 @@ fn checked_plan(
 ) -> ClientResult<(Current, Plan, Passwords)> {
     let documents = files::documents(&args.files, mistakes);
     let wanted = Wanted::of(&documents, args.strimzi_cluster.as_deref(), mistakes)?;
-    let mut current = Current::read(client, &wanted.kinds, |it| wanted.topics.contains_key(it))?;
+    let mut kinds = wanted.kinds.clone();
+    kinds.extend(wanted.kinds.contains(&Kind::Teams).then_some(Kind::Acls));
+    let mut current = Current::read(client, &kinds, |it| wanted.topics.contains_key(it))?;
+    if kinds.contains(&Kind::Acls) && !kinds.contains(&Kind::Teams) {
+        current.read_teams_if_allowed(client)?;
+    }
     let mut groups = Vec::from_iter(wanted.groups.keys().cloned());
     if args.delete_unlisted.contains(&Kind::Groups) {
         groups.extend(configs::groups_with_settings(client)?);
@@ -207,7 +216,7 @@ fn checked_plan(
         }
     }
     each(&plan.changes, "checked", |batch, _| {
-        batch.validate(client, &wanted, mistakes)
+        batch.validate(client, &wanted, &current, mistakes)
     })?;
     Ok((current, plan, passwords))
 }

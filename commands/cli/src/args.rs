@@ -27,6 +27,7 @@ use crate::quota::QuotaCommand;
 use crate::relay::RelayArgs;
 use crate::schema::{EncodeArgs, SchemaArgs};
 use crate::search::SearchArgs;
+use crate::team::TeamCommand;
 use crate::terminal::Confirmation;
 use crate::token::TokenCommand;
 use crate::transaction::TransactionCommand;
@@ -126,9 +127,12 @@ pub enum ClientCommand {
     /// Set, list and delete the quotas of users, client ids and addresses.
     #[command(subcommand)]
     Quota(QuotaCommand),
-    /// Make topics, their settings, those of groups, users, ACLs and quotas equal to YAML files.
+    /// See what teams use of their limits. `apply` creates and changes them.
+    #[command(subcommand)]
+    Team(TeamCommand),
+    /// Make teams, topics, their settings, those of groups, users, ACLs and quotas equal to YAML files.
     Apply(ApplyArgs),
-    /// Print topics, their settings, those of groups, users, ACLs and quotas as a file for `apply`.
+    /// Print teams, topics, their settings, those of groups, users, ACLs and quotas as a file for `apply`.
     Export(ExportArgs),
     /// Look after the nodes of a cluster.
     #[command(subcommand)]

@@ -27,6 +27,7 @@ mod search;
 mod segment;
 mod stop;
 mod table;
+mod team;
 mod terminal;
 mod text;
 mod tiers;

@@ -10,7 +10,7 @@ use crate::output::{Output, write_line};
 use crate::terminal::Prompt;
 use crate::{
     acl, apply, cluster, config, consume, dump_log, group, produce, queue, quota, schema, search,
-    token, topic, transaction, user,
+    team, token, topic, transaction, user,
 };
 
 /// Runs a command against the cluster of `globals`: results go to `stdout`, one line about a
@@ -72,6 +72,7 @@ fn execute(command: &ClientCommand, globals: &GlobalArgs, out: &mut dyn Write) -
         ClientCommand::Acl(command) => acl::run(command, client, Prompt::new(format, out)),
         ClientCommand::Queue(command) => queue::run(command, client),
         ClientCommand::Quota(command) => quota::run(command, client),
+        ClientCommand::Team(command) => team::run(command, client),
         ClientCommand::Apply(args) => apply::run(args, client),
         ClientCommand::Export(args) => apply::export(args, client),
         ClientCommand::Cluster(command) => cluster::run(command, client, globals),

@@ -99,9 +99,10 @@ impl ChangedKey {
 pub(crate) const fn topic_id_of(target: &ConfigTarget) -> TopicId {
     match target {
         ConfigTarget::Topic(topic_id) => *topic_id,
-        ConfigTarget::Broker(_) | ConfigTarget::Group(_) | ConfigTarget::Subscription(_) => {
-            TopicId::ZERO
-        }
+        ConfigTarget::Broker(_)
+        | ConfigTarget::Group(_)
+        | ConfigTarget::Subscription(_)
+        | ConfigTarget::Team(_) => TopicId::ZERO,
     }
 }
 

@@ -6,7 +6,7 @@ use chronik_model::config::{
     BrokerConfig, ConfigKey, ConfigType, Layers, RegistrySettings, TopicConfig, TopicTiering,
     UpdateScope, broker_key, check_dynamic_update, check_live_values, check_topic_update,
     group_key, is_one_for_a_cluster, max_request_bytes, process_key, subscription_key, topic_key,
-    validate_group, validate_topic,
+    topic_value, validate_group, validate_topic,
 };
 use chronik_model::usage::{PARTITIONS_SHARE, REPLICA_BYTES, STATE_LIMIT_KEY};
 use chronik_model::{ErrorCode, Level, NodeId};
@@ -137,6 +137,7 @@ fn key_of(scope: ConfigScope, key: &str) -> Option<&'static ConfigKey> {
         ConfigScope::Broker => broker_key(key),
         ConfigScope::Group => group_key(key),
         ConfigScope::Subscription => subscription_key(key),
+        ConfigScope::Team => None,
     }
 }
 
@@ -161,6 +162,10 @@ impl ConfigValidator for RegistryValidator {
         };
         let checked = validate_topic(configs, &layers);
         checked.map_err(|error| error.to_string())
+    }
+
+    fn topic_value(&self, configs: &ConfigMap, key: &str) -> Option<String> {
+        topic_value(key, configs, &self.layers())
     }
 
     fn broker(&self, node: Option<NodeId>, key: &str, value: &str) -> Result<(), String> {

@@ -1,6 +1,8 @@
-//! AlterConfigs and IncrementalAlterConfigs (KIP-339) of topics, brokers, groups and client metrics.
+//! AlterConfigs and IncrementalAlterConfigs (KIP-339) of topics, brokers, groups, client metrics and teams.
 
-use chronik_model::config::{Subscription, UNSET_DEFAULTS};
+use std::sync::Arc;
+
+use chronik_model::config::{Subscription, Team, Teams, UNSET_DEFAULTS};
 use chronik_model::schema_ids::FLOOR_KEY;
 use chronik_model::table::TableState;
 use chronik_model::{ErrorCode, Principal};
@@ -11,8 +13,8 @@ use crate::image::{ConfigMap, MIN_INSYNC_REPLICAS};
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
 use crate::replication_defaults::ReplicationDefaults;
 use crate::request::{
-    AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ConfigScope, ControllerReply,
-    RequestError, ResourceChanges,
+    AlterConfigs, ChangeOrigin, ConfigChange, ConfigOp, ConfigResource, ConfigScope,
+    ControllerReply, RequestError, ResourceChanges,
 };
 use crate::topics_create::{once_each, repeated};
 
@@ -21,12 +23,13 @@ pub(crate) fn alter_configs(context: &Context<'_>, request: &AlterConfigs) -> Ou
     let mut records = Vec::new();
     let mut results = Vec::with_capacity(request.resources.len());
     let mut last_change = context.image.config_history().last_change();
+    let mut teams = Arc::clone(context.image.teams());
     for (changes, is_repeated) in once_each(&request.resources, |changes| &changes.resource) {
         let altered = if is_repeated {
             let message = "the resource is named more than once";
             Err(RequestError::new(ErrorCode::InvalidRequest, message))
         } else {
-            alter(context, request, changes, &mut last_change)
+            alter(context, request, changes, &mut last_change, &mut teams)
         };
         let result = altered.map(|altered| records.extend(altered));
         results.push((changes.resource.clone(), result));
@@ -42,7 +45,8 @@ pub(crate) fn alter_configs(context: &Context<'_>, request: &AlterConfigs) -> Ou
     }
 }
 
-/// The records for one resource, and those of the history behind them. `last_change` counts the changes.
+/// The records for one resource, and those of the history behind them. `last_change` counts the changes, and
+/// `teams` are as the request has left them so far.
 fn alter(
     context: &Context<'_>,
     AlterConfigs {
@@ -52,6 +56,7 @@ fn alter(
     }: &AlterConfigs,
     request: &ResourceChanges,
     last_change: &mut u64,
+    teams: &mut Arc<Teams>,
 ) -> Result<Vec<MetadataRecord>, RequestError> {
     let (target, current) = find(context, request)?;
     let current = &current;
@@ -71,33 +76,11 @@ fn alter(
     for change in &request.changes {
         apply(context, &target, change, current, &mut altered)?;
     }
-    let invalid = |message| RequestError::new(ErrorCode::InvalidConfig, message);
-    let validator = &context.validator;
-    match target {
-        ConfigTarget::Topic(_) => validator.topic_as_a_whole(&altered).map_err(invalid)?,
-        ConfigTarget::Broker(node_id) => {
-            if node_id.is_none() {
-                let defaults = ReplicationDefaults::of(context.settings, context.image);
-                defaults.alter(current, &request.changes, &mut altered);
-            } else {
-                check_min_isr_is_shared(context, &altered).map_err(invalid)?;
-            }
-            validator.broker_as_a_whole(context.image, node_id, &altered)?;
-        }
-        ConfigTarget::Group(_) => validator.group(&altered).map_err(invalid)?,
-        ConfigTarget::Subscription(_) => {
-            Subscription::parse(&altered).map_err(|(code, why)| RequestError::new(code, why))?;
-        }
+    if target == ConfigTarget::Broker(None) {
+        let defaults = ReplicationDefaults::of(context.settings, context.image);
+        defaults.alter(current, &request.changes, &mut altered);
     }
-    let of_tiering = match target {
-        ConfigTarget::Topic(topic_id) => {
-            let topic = context.image.topic(topic_id).expect("it was found");
-            crate::tiers::switch::alter(context.image, topic, &altered)?
-        }
-        ConfigTarget::Broker(_) | ConfigTarget::Group(_) | ConfigTarget::Subscription(_) => {
-            Vec::new()
-        }
-    };
+    let of_tiering = check_as_a_whole(context, origin, &target, &altered, teams)?;
     let sets = difference(&target, current, &altered);
     let anonymous = || Principal::ANONYMOUS.to_string();
     let mut history = Vec::with_capacity(sets.len());
@@ -123,6 +106,42 @@ fn alter(
         .chain(of_tiering)
         .chain(history)
         .collect())
+}
+
+/// Whether the overrides go together. Returns the records that tiered storage needs for them.
+fn check_as_a_whole(
+    context: &Context<'_>,
+    origin: &ChangeOrigin,
+    target: &ConfigTarget,
+    altered: &ConfigMap,
+    teams: &mut Arc<Teams>,
+) -> Result<Vec<MetadataRecord>, RequestError> {
+    let invalid = |message| RequestError::new(ErrorCode::InvalidConfig, message);
+    let validator = &context.validator;
+    match target {
+        ConfigTarget::Topic(topic_id) => {
+            validator.topic_as_a_whole(altered).map_err(invalid)?;
+            let topic = context.image.topic(*topic_id).expect("it was found");
+            crate::teams::check_change(context, origin, topic, altered)?;
+            return crate::tiers::switch::alter(context.image, topic, altered);
+        }
+        ConfigTarget::Broker(node_id) => {
+            if node_id.is_some() {
+                check_min_isr_is_shared(context, altered).map_err(invalid)?;
+            }
+            validator.broker_as_a_whole(context.image, *node_id, altered)?;
+        }
+        ConfigTarget::Group(_) => validator.group(altered).map_err(invalid)?,
+        ConfigTarget::Subscription(_) => {
+            Subscription::parse(altered).map_err(|(code, why)| RequestError::new(code, why))?;
+        }
+        ConfigTarget::Team(name) => {
+            let (name, settings) = (name.clone(), altered.clone());
+            let put = Arc::make_mut(teams).put(Team { name, settings });
+            put.map_err(invalid)?;
+        }
+    }
+    Ok(Vec::new())
 }
 
 /// Whether a key has the choice of an operator, which belongs in the history.
@@ -215,6 +234,12 @@ fn find(
             let configs = context.image.subscription(name).unwrap_or(NO_CONFIGS);
             Ok((ConfigTarget::Subscription(name.clone()), configs.clone()))
         }
+        ConfigResource::Team(name) => {
+            crate::teams::check_level(context.image)?;
+            let team = context.image.teams().get(name);
+            let configs = team.map_or(NO_CONFIGS, |it| &it.settings);
+            Ok((ConfigTarget::Team(name.clone()), configs.clone()))
+        }
     }
 }
 
@@ -266,7 +291,7 @@ fn apply(
             ErrorCode::InvalidRequest,
         ),
         // Checked with the others.
-        ConfigTarget::Group(_) | ConfigTarget::Subscription(_) => {
+        ConfigTarget::Group(_) | ConfigTarget::Subscription(_) | ConfigTarget::Team(_) => {
             (Ok(()), ErrorCode::InvalidConfig)
         }
     };
@@ -327,6 +352,7 @@ const fn scope_of(target: &ConfigTarget) -> ConfigScope {
         ConfigTarget::Broker(_) => ConfigScope::Broker,
         ConfigTarget::Group(_) => ConfigScope::Group,
         ConfigTarget::Subscription(_) => ConfigScope::Subscription,
+        ConfigTarget::Team(_) => ConfigScope::Team,
     }
 }
 

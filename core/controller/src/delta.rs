@@ -43,6 +43,8 @@ pub struct MetadataDelta {
     pub group_configs_changed: BTreeSet<String>,
     /// The subscriptions to client metrics changed.
     pub subscriptions_changed: bool,
+    /// A team came, went or changed.
+    pub teams_changed: bool,
 }
 
 impl MetadataDelta {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use chronik_model::config::Teams;
 use chronik_model::mirror::Mirrored;
 use chronik_model::table::TableState;
 use chronik_model::{
@@ -56,6 +57,7 @@ pub struct MetadataImage {
     /// By group id; only groups that have any.
     pub(crate) group_configs: OrdMap<String, ConfigMap>,
     pub(crate) subscriptions: OrdMap<String, ConfigMap>,
+    pub(crate) teams: Arc<Teams>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) history: Arc<History>,
     pub(crate) config_history: ConfigHistory,
@@ -246,6 +248,7 @@ impl Default for MetadataImage {
             broker_configs: OrdMap::new(),
             group_configs: OrdMap::new(),
             subscriptions: OrdMap::new(),
+            teams: Arc::default(),
             quotas: Arc::default(),
             history: Arc::default(),
             config_history: ConfigHistory::default(),

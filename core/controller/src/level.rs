@@ -41,6 +41,7 @@ impl std::fmt::Display for DormantSetting<'_> {
             ConfigResource::Broker(None) => f.write_str("all brokers"),
             ConfigResource::Group(group_id) => write!(f, "group {group_id}"),
             ConfigResource::Subscription(name) => write!(f, "subscription {name}"),
+            ConfigResource::Team(name) => write!(f, "team {name}"),
         }
     }
 }
@@ -178,7 +179,7 @@ fn check(context: &Context<'_>, setting: &DormantSetting<'_>) -> Result<(), Stri
             context.validator.group(&alone)
         }
         // No release has taken an unknown key for one.
-        ConfigResource::Subscription(_) => Ok(()),
+        ConfigResource::Subscription(_) | ConfigResource::Team(_) => Ok(()),
     }
 }
 

@@ -53,6 +53,7 @@ mod restore;
 mod snapshot;
 mod succession;
 mod tables;
+mod teams;
 mod tiers;
 mod topics;
 mod topics_create;

@@ -203,6 +203,8 @@ pub enum ConfigTarget {
     Group(String),
     /// A subscription to client metrics by name. It exists while it has a key.
     Subscription(String),
+    /// A team by name. It exists while it has a key.
+    Team(String),
 }
 
 fields! { metadata:
@@ -212,7 +214,8 @@ fields! { metadata:
         3 => TopicCreated { topic_id, name },
         PARTITION_CREATED => PartitionCreated(partition),
         5 => TopicDeleted { topic_id },
-        // These two targets have kinds of their own.
+        // These targets have kinds of their own.
+        44 => ConfigSet(ConfigSet { target: ConfigTarget::Team(name), key, value }) as [name, key, value],
         36 => ConfigSet(ConfigSet { target: ConfigTarget::Subscription(name), key, value }) as [name, key, value],
         0x81 => ConfigSet(ConfigSet { target: ConfigTarget::Group(name), key, value }) as [name, key, value],
         6 => ConfigSet(config),
@@ -390,7 +393,9 @@ impl Encode<Writer<'_>> for ConfigTarget {
             Self::Topic(topic_id) => (TARGET_TOPIC, topic_id).write(out),
             Self::Broker(Some(node_id)) => (TARGET_BROKER, node_id).write(out),
             Self::Broker(None) => TARGET_ALL_BROKERS.write(out),
-            Self::Group(_) | Self::Subscription(_) => unreachable!("its record has another kind"),
+            Self::Group(_) | Self::Subscription(_) | Self::Team(_) => {
+                unreachable!("its record has another kind")
+            }
         }
     }
 }

@@ -367,6 +367,11 @@ impl MetadataImage {
                 delta.subscriptions_changed = true;
                 self.subscriptions.entry(name.clone()).or_default()
             }
+            ConfigTarget::Team(name) => {
+                delta.teams_changed = true;
+                Arc::make_mut(&mut self.teams).set(name, &config.key, config.value.as_deref());
+                return Ok(());
+            }
         };
         match &config.value {
             Some(value) => overrides.insert(config.key.clone(), value.clone()),
@@ -374,7 +379,7 @@ impl MetadataImage {
         };
         if overrides.is_empty() {
             match &config.target {
-                ConfigTarget::Topic(_) => {}
+                ConfigTarget::Topic(_) | ConfigTarget::Team(_) => {}
                 ConfigTarget::Broker(node_id) => drop(self.broker_configs.remove(node_id)),
                 ConfigTarget::Group(group_id) => drop(self.group_configs.remove(group_id)),
                 ConfigTarget::Subscription(name) => drop(self.subscriptions.remove(name)),

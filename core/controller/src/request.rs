@@ -262,6 +262,8 @@ pub enum ConfigResource {
     Group(String),
     /// A subscription to client metrics by name.
     Subscription(String),
+    /// A team by name.
+    Team(String),
 }
 
 /// One change of one key.
@@ -377,6 +379,8 @@ pub enum ConfigScope {
     Group,
     /// Subscriptions to client metrics.
     Subscription,
+    /// Teams.
+    Team,
 }
 
 /// Knows the config keys. Messages name the key and what is wrong.
@@ -392,6 +396,11 @@ pub trait ConfigValidator: fmt::Debug + Send {
     /// # Errors
     /// Which contradict each other.
     fn topic_as_a_whole(&self, configs: &ConfigMap) -> Result<(), String>;
+
+    /// The value that counts for a topic with these overrides; `None` if it is not known.
+    fn topic_value(&self, configs: &ConfigMap, key: &str) -> Option<String> {
+        configs.get(key).cloned()
+    }
 
     /// Whether a broker may have this dynamic override, or with `None` all of them.
     ///

@@ -81,6 +81,7 @@ fields! { metadata:
         2 => Broker(None) as [],
         3 => Group(group_id),
         4 => Subscription(name),
+        5 => Team(name) uses Form::Field("team"),
     }
     struct ConfigChange { key, op, value }
     // Kafka's numbers.

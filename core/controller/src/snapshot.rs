@@ -129,6 +129,10 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
         let target = ConfigTarget::Subscription(name.clone());
         write_configs(&target, configs, &mut write);
     }
+    for team in image.teams().iter() {
+        let target = ConfigTarget::Team(team.name.clone());
+        write_configs(&target, &team.settings, &mut write);
+    }
     for topic in image.topics() {
         write_topic(topic, &mut write);
         write_table(image, topic, &mut write);

@@ -238,7 +238,7 @@ impl MetadataImage {
         deleted.map(|(topic_id, at)| (*topic_id, *at < self.tiers.published_below))
     }
 
-    /// What a catalog has beside the topics, as one entry each: settings of the cluster, of groups and of client metrics, ACLs, quotas and gaps.
+    /// What a catalog has beside the topics, as one entry each: settings of the cluster, of groups and of client metrics, teams, ACLs, quotas and gaps.
     /// A key that is secret, or that may be because only a plug-in knows it, is left out.
     pub fn catalog_entries(&self) -> impl Iterator<Item = Bytes> {
         let set = |target, (key, value): (&String, &String)| {
@@ -254,11 +254,17 @@ impl MetadataImage {
         let of_clients = self.subscriptions().flat_map(move |(name, configs)| {
             (configs.iter()).map(move |pair| set(ConfigTarget::Subscription(name.clone()), pair))
         });
+        // The settings of a team count only together.
+        let teams = self.teams().iter().map(move |team| {
+            let of_team = |pair| set(ConfigTarget::Team(team.name.clone()), pair);
+            encode_batch(&Vec::from_iter(team.settings.iter().map(of_team)))
+        });
         let acls = (self.acls().iter()).map(|acl| MetadataRecord::AclCreated(acl.clone()));
         let all = of_cluster.chain(of_groups).chain(of_clients).chain(acls);
         all.chain(crate::quotas::records(self.quotas()))
             .chain(self.gaps_for_catalog())
             .map(|record| encode_batch(&[record]))
+            .chain(teams)
     }
 
     pub(crate) fn replay_tier(

@@ -16,6 +16,7 @@ use crate::request::{
     TopicRef,
 };
 use crate::tables::before_growth;
+use crate::teams::TeamRoom;
 use crate::topics_create::{MAX_PARTITIONS_PER_REQUEST, check_partition_limit, once_each};
 
 /// Deletes what can be deleted; each topic succeeds or fails on its own.
@@ -94,7 +95,7 @@ pub(crate) fn create_partitions(
 ) -> Outcome {
     let (mut records, mut partitions) = (Vec::new(), 0);
     let mut results = Vec::with_capacity(request.topics.len());
-    let mut room = ReplicaRoom::OF_BROKERS;
+    let (mut room, mut teams) = (ReplicaRoom::OF_BROKERS, TeamRoom::default());
     for (topic, is_repeated) in once_each(&request.topics, |topic| &topic.name) {
         let added = if is_repeated {
             let message = format!("topic {} is named more than once", topic.name);
@@ -111,7 +112,10 @@ pub(crate) fn create_partitions(
                 };
                 Some(&created.state.replicas)
             });
+            let total = |key: &str| (key == "partitions").then(|| topic.new_total.to_string());
+            teams.check(context.image, &topic.name, added.len(), total)?;
             room.take(context, nodes.flatten())?;
+            teams.take(context.image, &topic.name, added.len());
             partitions += added.len();
             if !request.validate_only {
                 records.extend(before_growth(context.image, &topic.name));

@@ -12,6 +12,7 @@ use crate::placement::{check_assignment, open_brokers, partition_records, place}
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
 use crate::replica_room::ReplicaRoom;
 use crate::request::{ControllerReply, CreateTopics, CreatedTopic, NewTopic, RequestError};
+use crate::teams::TeamRoom;
 
 /// Partitions of one topic, at most.
 pub const MAX_PARTITIONS_PER_TOPIC: i32 = 100_000;
@@ -26,7 +27,7 @@ pub(crate) fn create_topics(
     room: ReplicaRoom,
 ) -> Outcome {
     let mut batch = Batch::new(context, rng, request.validate_only);
-    batch.room = room;
+    (batch.room, batch.teams) = (room, Some(TeamRoom::default()));
     let mut results = Vec::with_capacity(request.topics.len());
     for (topic, is_repeated) in once_each(&request.topics, |topic| &topic.name) {
         let result = if is_repeated {
@@ -80,6 +81,8 @@ struct Batch<'a> {
     /// Names of this request, as in the image.
     collisions: BTreeMap<String, TopicName>,
     room: ReplicaRoom,
+    /// `None` for the topic of a mirror or a recovery.
+    teams: Option<TeamRoom>,
     partitions: i32,
     validate_only: bool,
     records: Vec<MetadataRecord>,
@@ -92,6 +95,7 @@ impl<'a> Batch<'a> {
             rng,
             collisions: BTreeMap::new(),
             room: ReplicaRoom::UNLIMITED,
+            teams: None,
             partitions: 0,
             validate_only,
             records: Vec::new(),
@@ -107,10 +111,12 @@ impl<'a> Batch<'a> {
         let partitions = i32::try_from(assignments.len()).unwrap_or(i32::MAX);
         assert!(partitions > 0, "a topic has a partition");
         let replicas = assignments.first().map_or(0, Vec::len);
+        let factor = Factors::new(self.context.settings).of(&name);
+        let is_short = may_be_short && replicas < factor;
         if !name.is_internal() {
-            self.room.take(self.context, assignments.iter().flatten())?;
+            let factor = if is_short { factor } else { replicas };
+            self.take_room(&name, &assignments, factor, &configs)?;
         }
-        let is_short = may_be_short && replicas < Factors::new(self.context.settings).of(&name);
         self.partitions = self.partitions.saturating_add(partitions);
         assert!(
             self.partitions <= MAX_PARTITIONS_PER_REQUEST,
@@ -141,6 +147,30 @@ impl<'a> Batch<'a> {
         self.records
             .extend(config_records(ConfigTarget::Topic(topic_id), configs));
         Ok(created)
+    }
+
+    /// Takes room on the brokers and in the topic's team, or in neither.
+    fn take_room(
+        &mut self,
+        name: &TopicName,
+        assignments: &[Vec<NodeId>],
+        factor: usize,
+        configs: &ConfigMap,
+    ) -> Result<(), RequestError> {
+        let (context, partitions) = (self.context, assignments.len());
+        let value_of = |key: &str| match key {
+            "partitions" => Some(partitions.to_string()),
+            "replicas" => Some(factor.to_string()),
+            _ => context.validator.topic_value(configs, key),
+        };
+        if let Some(teams) = &mut self.teams {
+            teams.check(context.image, name.as_str(), partitions, value_of)?;
+        }
+        self.room.take(context, assignments.iter().flatten())?;
+        if let Some(teams) = &mut self.teams {
+            teams.take(context.image, name.as_str(), partitions);
+        }
+        Ok(())
     }
 
     fn check_name(&self, name: &str) -> Result<TopicName, RequestError> {

@@ -87,6 +87,12 @@ pub const fn for_producer(error: ErrorCode, version: i16) -> (ErrorCode, Option<
             ErrorCode::NotEnoughReplicas,
             Some("no memory for more producers: raise chronik.memory.state.bytes"),
         ),
+        ErrorCode::PolicyViolation => (
+            error,
+            Some(
+                "the topic's team is at its limit of bytes: delete records or topics, or raise the limit",
+            ),
+        ),
         ErrorCode::TransactionAbortable if version < ABORTABLE_VERSION => {
             (ErrorCode::InvalidTxnState, Some(NOT_ADDED))
         }

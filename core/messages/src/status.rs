@@ -3,10 +3,12 @@
 use chronik_controller::{
     BrokerImage, Cause, Demotion, Member, Members, MetadataImage, Office, Roles, TopicImage,
 };
+use chronik_model::config::{Team, topic_value};
 use chronik_model::ids::base64_url;
 use chronik_model::{IntoBTree, Level, NodeId};
 use chronik_status::{
     DemotionStatus, Election, Layout, NodeLayout, PartitionLayout, Partitions, RestartLockStatus,
+    TeamStatus,
 };
 
 use crate::ClusterView;
@@ -42,7 +44,24 @@ impl ClusterView {
                 node: it.node_id.0,
                 since_ms: it.since_ms,
             }),
+            teams: image.teams().iter().map(|it| self.team(it)).collect(),
         }
+    }
+
+    fn team(&self, team: &Team) -> TeamStatus {
+        const NAMED_TOPICS: usize = 3;
+        let layers = self.layers();
+        let outside = self.image.topics_of(team).filter_map(|topic| {
+            let value_of = |key: &str| match key {
+                "partitions" => Some(topic.partitions.len().to_string()),
+                "replicas" => Some(topic.partitions.first()?.target().len().to_string()),
+                _ => topic_value(key, &topic.configs, &layers),
+            };
+            let why = team.check_bounds(value_of).err()?;
+            Some(format!("topic {}: {why}", topic.name))
+        });
+        let outside = outside.take(NAMED_TOPICS).collect();
+        TeamStatus::of(team, self.image.partitions_of(team), outside)
     }
 }
 

@@ -237,6 +237,7 @@ mod chosen {
         DemotedCountsAsHealed: "the status calls a node healed that is demoted and still in every ISR",
         ServedAfterFailedLogin: "a connection whose login has failed is served until it is closed",
         RemovedUserStays: "the removal of a user is acknowledged and has no effect",
+        TeamForgetsOwnRequest: "the topics of one request are each held to their team's limit alone",
         SnapshotForgetsUsers: "a snapshot of the metadata leaves out the users",
         SnapshotForgetsAcls: "a snapshot of the metadata leaves out the ACLs",
         AllowBeatsDeny: "the first ACL that applies decides, even an ALLOW before a DENY",

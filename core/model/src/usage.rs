@@ -56,8 +56,27 @@ pub struct Usage {
     pub bytes: usize,
     /// `None` for a kind whose number is limited instead.
     pub limit_bytes: Option<usize>,
+    /// Set if only this owner is refused at the limit.
+    pub refused_owner: Option<String>,
     /// Bytes by topic, address or [`pattern_of`] the id.
     owners: BTreeMap<String, usize>,
+}
+
+/// A kind that has reached its limit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Full {
+    /// The kind.
+    pub kind: StateKind,
+    /// See [`Usage::refused_owner`].
+    pub owner: Option<String>,
+}
+
+impl Full {
+    /// Whether this topic or [`pattern_of`] ids gets no more of the kind.
+    #[must_use]
+    pub fn refuses(&self, owner: &str) -> bool {
+        self.owner.as_ref().is_none_or(|it| it == owner)
+    }
 }
 
 impl StateKind {
@@ -132,6 +151,34 @@ impl StateUsage {
             let share = (of_both as u128 * bytes).div_ceil(groups + offsets);
             self.of(kind).limit_bytes = share.try_into().ok();
         }
+        let together: [&[StateKind]; 4] = [
+            &[Producers],
+            &[TransactionalIds],
+            &[Members],
+            &[Groups, Offsets],
+        ];
+        for kinds in together {
+            let owner = self.sole_refused(kinds, own_share);
+            for kind in kinds {
+                self.of(*kind).refused_owner.clone_from(&owner);
+            }
+        }
+    }
+
+    /// The owner with the most of these kinds, while all others may go on. They may take `margin_bytes` beyond the limit. What
+    /// that owner alone has beyond the limit, since the last count or an earlier start, does not count against them.
+    fn sole_refused(&self, kinds: &[StateKind], margin_bytes: usize) -> Option<String> {
+        let (mut all, mut limit_bytes) = (Usage::default(), 0);
+        for (_, usage) in self.iter().filter(|it| kinds.contains(&it.0)) {
+            all.add(usage.count, usage.bytes);
+            limit_bytes += usage.limit_bytes?;
+            for (owner, bytes) in &usage.owners {
+                all.attribute(owner, *bytes);
+            }
+        }
+        let (owner, own_bytes) = all.largest_owner()?;
+        let counted_bytes = all.bytes - own_bytes.saturating_sub(limit_bytes);
+        (counted_bytes < limit_bytes + margin_bytes).then(|| owner.to_owned())
     }
 
     /// Whether idle producers should be forgotten: they take nearly all that is left before the largest kind is refused,
@@ -147,12 +194,14 @@ impl StateUsage {
 
     /// The kinds that have reached their limits.
     #[must_use]
-    pub fn full(&self) -> Vec<StateKind> {
+    pub fn full(&self) -> Vec<Full> {
         let is_full = |it: &Usage| it.limit_bytes.is_some_and(|limit| it.bytes >= limit);
-        self.iter()
-            .filter(|it| is_full(it.1))
-            .map(|it| it.0)
-            .collect()
+        let full = self.iter().filter(|it| is_full(it.1));
+        let full = full.map(|(kind, it)| Full {
+            kind,
+            owner: it.refused_owner.clone(),
+        });
+        full.collect()
     }
 }
 
@@ -264,6 +313,28 @@ mod tests {
         check([0, 0, 0], [600, 600, 600]);
         check([400, 200, 0], [400, 400, 200]);
         check([5_000, 0, 0], [600, 50, 50]);
+    }
+
+    #[test]
+    fn only_the_largest_owner_is_refused_until_the_others_have_used_a_margin() {
+        let check = |largest, others: usize, expected: [bool; 2]| {
+            let mut usage = StateUsage::default();
+            usage.of(StateKind::Members).add_owned("a*", 1, largest);
+            for number in 0..others {
+                (usage.of(StateKind::Members)).add_owned(&format!("b{number}"), 1, 10);
+            }
+            // The limit of the kind is 1,200, and the margin 100.
+            usage.set_limit(1_600);
+            let refuses = |owner| usage.full().iter().any(|it| it.refuses(owner));
+            assert_eq!(["a*", "c"].map(refuses), expected, "{largest} {others}");
+        };
+        check(1_190, 0, [false, false]);
+        check(1_200, 0, [true, false]);
+        check(9_000, 9, [true, false]);
+        check(9_000, 10, [true, true]);
+        check(700, 59, [true, false]);
+        check(700, 60, [true, true]);
+        check(100, 110, [true, true]);
     }
 
     #[test]

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use chronik_controller::MetadataDelta;
 use chronik_coordinator::{Coordinator, GroupCoordinator, TransactionCoordinator, Waiter};
 use chronik_messages::{Asker, ClusterView, PartitionAnswer, Permissions};
-use chronik_model::usage::StateKind;
+use chronik_model::usage::Full;
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicPartition};
 use chronik_share::state::StateCoordinator;
 use chronik_storage::LogSlot;
@@ -130,6 +130,11 @@ trait Kind: Coordinator<Response: Into<PartitionAnswer>> + Sized {
         step(self);
     }
 
+    /// Whether it has a group of this id.
+    fn has_group(&self, _id: &str) -> bool {
+        false
+    }
+
     /// The records of a step are appended, and its replies sent or parked.
     fn stepped(_host: &mut Host<Self>, _slot: LogSlot, _cx: &mut Context<'_>) {}
 
@@ -150,7 +155,7 @@ struct Host<C: Kind> {
     /// How many there were so far.
     started: u64,
     /// The kinds of state that are at their limits on this node.
-    full: Vec<StateKind>,
+    full: Vec<Full>,
     shared: C::Shared,
 }
 

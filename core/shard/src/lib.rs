@@ -38,6 +38,7 @@ mod share_sessions;
 mod shares;
 mod state_calls;
 mod stopwatch;
+mod teams;
 #[cfg(test)]
 mod testing;
 #[cfg(test)]

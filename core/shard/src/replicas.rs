@@ -13,6 +13,8 @@ use chronik_controller::TopicImage;
 use chronik_memory::InFlight;
 use chronik_messages::ClusterView;
 use chronik_messages::setbacks::Setbacks;
+use chronik_model::config::Allowances;
+use chronik_model::usage::Full;
 use chronik_model::{
     ErrorCode, Form, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
 };
@@ -50,8 +52,10 @@ pub(crate) struct Replicas {
     copied: Vec<InFlight>,
     damage: Damage,
     setbacks: Setbacks,
-    /// The node has no memory for more producers.
-    pub(crate) refuses_new_producers: bool,
+    /// Set while the node has no memory for more producers.
+    pub(crate) full_of_producers: Option<Full>,
+    /// What teams may add. Group coordinators take from it too.
+    pub(crate) allowances: Allowances,
     pub(crate) growth: Growth,
     /// How many groups of requests have come. The replies of two groups never leave as one.
     asked: u64,
@@ -87,7 +91,8 @@ impl Replicas {
             copied: Vec::new(),
             damage: Damage::default(),
             setbacks: Setbacks::default(),
-            refuses_new_producers: false,
+            full_of_producers: None,
+            allowances: Allowances::default(),
             growth: Growth::default(),
             asked: 0,
             unled_traffic: BTreeMap::new(),

@@ -55,6 +55,9 @@ impl Replicas {
             self.led_mut(slot).replica.begin_at(restored.begin);
         }
         if self.held_log(slot).log_end == restored.at {
+            if !self.take_allowance(self.led(slot).partition, restored.records.len()) {
+                return Err(ErrorCode::PolicyViolation);
+            }
             self.append_restored(slot, &restored.records)?;
         }
         let until = self.held_log(slot).log_end;

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use chronik_model::usage::{REPLICA_BYTES, StateKind, StateUsage, pattern_of};
+use chronik_model::usage::{Full, REPLICA_BYTES, StateKind, StateUsage, pattern_of};
 use chronik_model::{Mono, Now, TopicPartition};
 use chronik_storage::log::producers::Expiring;
 
@@ -64,9 +64,10 @@ impl Shard {
     }
 
     /// From now on, requests that would add to these kinds are refused, and no others.
-    pub fn refuse_more_of(&mut self, full: &[StateKind]) {
+    pub fn refuse_more_of(&mut self, full: &[Full]) {
         self.coordinators.refuse_more_of(full);
-        self.replicas.refuses_new_producers = full.contains(&StateKind::Producers);
+        let producers = full.iter().find(|it| it.kind == StateKind::Producers);
+        self.replicas.full_of_producers = producers.cloned();
     }
 
     /// Has the replica behind `after` forget the producers that have been idle for `age` since their transaction ended.

@@ -124,6 +124,8 @@ pub enum Resource {
     Group(String),
     /// A subscription to client metrics.
     Subscription(String),
+    /// A team.
+    Team(String),
 }
 
 /// What a change would do, as one broker sees it.

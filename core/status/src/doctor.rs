@@ -134,6 +134,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         }
     }
     findings.extend(crate::memory::findings(status));
+    findings.extend(crate::teams::findings(status));
     findings.extend(crate::versions::finding(status));
     findings.extend(crate::remote::findings(status));
     findings.extend(status.mirrors.iter().flat_map(MirrorStatus::findings));
@@ -152,6 +153,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         "disk",
         "compaction",
         "memory",
+        "teams",
         "remote",
         "mirrors",
         "tables",

@@ -36,6 +36,8 @@ pub struct Layout {
     pub controller: Option<Election>,
     /// Set while a node has the restart lock.
     pub restart_lock: Option<RestartLockStatus>,
+    /// With their partitions, and without what only the nodes know.
+    pub teams: Vec<crate::TeamStatus>,
 }
 
 impl Layout {

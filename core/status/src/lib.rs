@@ -25,6 +25,7 @@ mod rights;
 mod status;
 mod survey;
 mod tables;
+mod teams;
 mod verdicts;
 mod versions;
 mod work;
@@ -55,6 +56,7 @@ pub use status::{
 };
 pub use survey::{Note, Survey, Want};
 pub use tables::{MOST_TABLE_CHANGES, MOST_TABLE_OFFSETS, MOST_TABLES, TableStatus, TableTrouble};
+pub use teams::{TeamNote, TeamShare, TeamShares, TeamStatus, TeamTally, TeamUse};
 pub use versions::Build;
 
 /// The tagged field of DescribeCluster that asks for the status, and that holds its JSON in the answer.

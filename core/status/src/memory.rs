@@ -25,6 +25,9 @@ pub struct StateReport {
     pub owner: Option<String>,
     /// The bytes of that.
     pub owner_bytes: usize,
+    /// Set if only this owner is refused at the limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused_owner: Option<String>,
 }
 
 impl StateReport {
@@ -39,6 +42,7 @@ impl StateReport {
             limit_bytes: it.limit_bytes,
             owner: it.largest_owner().map(|(name, _)| name.to_owned()),
             owner_bytes: it.largest_owner().map_or(0, |(_, bytes)| bytes),
+            refused_owner: it.refused_owner.clone(),
         });
         reports.collect()
     }
@@ -81,6 +85,10 @@ impl StateReport {
             STATE_LIMIT_KEY
         };
         let advice = format!("{remedy}. Or give the node more memory, or raise {key}.");
+        let at_limit = match &self.refused_owner {
+            Some(owner) => format!("{at_limit}, but only for {owners} {owner:?}"),
+            None => at_limit.to_owned(),
+        };
         // The controller refuses partitions by their number in the cluster.
         let refuses = kind != StateKind::Partitions;
         Some(if refuses && self.bytes >= limit {

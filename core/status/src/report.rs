@@ -71,6 +71,9 @@ pub struct Report {
     /// The tables that it writes; at most [`crate::MOST_TABLES`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<crate::TableStatus>,
+    /// What teams have on it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub teams: crate::TeamShares,
     /// Who may call its quorum listener; `None` without an authorizer or a cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rights: Option<crate::RightsReport>,

@@ -50,6 +50,9 @@ pub struct ClusterStatus {
     /// As the nodes that have answered see them. They change no verdict.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mirrors: Vec<MirrorStatus>,
+    /// By name, each with its use and its limits. They change no verdict.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub teams: Vec<crate::TeamStatus>,
     /// The last 100, newest first.
     pub elections: Vec<Election>,
 }

@@ -41,6 +41,7 @@ pub(crate) fn judge(evidence: &Evidence<'_>, at_ms: i64) -> ClusterStatus {
         .collect(),
         hanging_transactions: hanging::of(&nodes),
         mirrors: mirrors::of(&nodes),
+        teams: crate::teams::of(&layout.teams, &nodes),
         nodes,
         elections: layout.elections.clone(),
     }

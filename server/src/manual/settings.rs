@@ -107,7 +107,7 @@ fn values(key: &ConfigKey) -> String {
 #[rustfmt::skip] // A table has one line for each row.
 const SUBJECTS: [(&str, &str); 19] = [
     ("Node and cluster", "broker. chronik.cores chronik.removed. chronik.standalone. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
-    ("Listeners and connections", "advertised. chronik.bind. chronik.forwarding. connections. controller.listener. fetch. inter. listener max. security. socket."),
+    ("Listeners and connections", "advertised. chronik.bind. chronik.forwarding. chronik.max.connections. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.disk. chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
     ("New topics and records", "auto.create. compression. default. delete. log.message. message. num."),
     ("Retention and segments", "chronik.clock. log.cleanup. log.index. log.retention. log.roll. log.segment."),

@@ -1,14 +1,21 @@
 //! How many connections the broker holds open: `max.connections`, `max.connections.per.ip`, and the limit of open files.
 
-use std::collections::HashMap;
+mod users;
+
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 
-use chronik_model::config::NetworkSettings;
+use chronik_model::config::{NetworkSettings, Teams};
 use chronik_model::usage::Usage;
 use chronik_node::Client;
 use chronik_runtime::sync::lock;
 
 use crate::quotas::QuotaLedger;
+pub(crate) use users::UserLimits;
+use users::Users;
+
+/// Refusals are counted for so many pairs of a limit and a user. Later ones count without a user.
+const MAX_COUNTED: usize = 100;
 
 /// Connections that are open on all event loops.
 #[derive(Debug, Default)]
@@ -25,6 +32,26 @@ struct Counts {
     files: usize,
     brokers: usize,
     by_host: HashMap<Box<str>, usize>,
+    users: Users,
+    /// By [`Refusal::limit`] and [`Refusal::user`].
+    refusals: BTreeMap<(&'static str, String), u64>,
+}
+
+/// Why a connection is closed at once.
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    /// The key of the limit that is reached, or `team`.
+    pub(crate) limit: &'static str,
+    /// The user that is at the limit, or that has the most of it. Empty if none is known.
+    pub(crate) user: String,
+    pub(crate) why: String,
+}
+
+impl Refusal {
+    fn new(limit: &'static str, user: &str, why: String) -> Self {
+        let user = format!("{user:.200}");
+        Self { limit, user, why }
+    }
 }
 
 /// A connection within the limits, before an event loop serves it.
@@ -41,6 +68,8 @@ pub(crate) struct Pass {
     open: Arc<OpenConnections>,
     /// `None` for another broker.
     host: Option<Box<str>>,
+    /// Set once it is known.
+    user: Option<Arc<str>>,
     files: usize,
 }
 
@@ -54,12 +83,33 @@ impl OpenConnections {
     pub(crate) fn add_usage(&self, usage: &mut Usage) {
         /// Of an idle one without TLS, in the event loop and the frontend.
         const EACH_BYTES: usize = 900;
-        let counts = lock(&self.counts);
+        let mut counts = lock(&self.counts);
+        counts.users.find_largest();
         let all = counts.all + counts.brokers;
         usage.add(all, all * EACH_BYTES);
         if let Some((host, count)) = counts.by_host.iter().max_by_key(|it| (it.1, it.0)) {
             usage.attribute(host, count * EACH_BYTES);
         }
+    }
+
+    /// The connections of each team that has had any.
+    pub(crate) fn by_team(&self, teams: &Arc<Teams>) -> BTreeMap<String, usize> {
+        lock(&self.counts).users.by_team(teams)
+    }
+
+    /// Adds to [`Self::refusals`].
+    pub(crate) fn count_refusal(&self, refusal: &Refusal) {
+        let refusals = &mut lock(&self.counts).refusals;
+        let mut key = (refusal.limit, refusal.user.clone());
+        if refusals.len() >= MAX_COUNTED && !refusals.contains_key(&key) {
+            key.1.clear();
+        }
+        *refusals.entry(key).or_default() += 1;
+    }
+
+    /// How many were refused since the start, by limit and user.
+    pub(crate) fn refusals(&self) -> BTreeMap<(&'static str, String), u64> {
+        lock(&self.counts).refusals.clone()
     }
 
     /// Lets one more in from `host`. It takes so many `files` of the `most` that all may have.
@@ -72,20 +122,21 @@ impl OpenConnections {
         files: usize,
         most: usize,
         limits: &NetworkSettings,
-    ) -> Result<Pass, String> {
+    ) -> Result<Pass, Refusal> {
         let mut counts = lock(&self.counts);
         if counts.all >= limits.max_connections || counts.files + files > most {
-            return Err(format!(
-                "there are {} already, which max.connections or the limit of open files (ulimit -n) allows. The default of max.connections follows the memory limit",
+            let (user, own) = counts.users.largest().unwrap_or_default();
+            let why = format!(
+                "there are {} already, which max.connections or the limit of open files (ulimit -n) allows, and the user with the most has {own}. The default of max.connections follows the memory limit",
                 counts.all
-            ));
+            );
+            return Err(Refusal::new("max.connections", user, why));
         }
         let most = limits.max_connections_per_ip;
         let of_host = counts.by_host.get(host).copied().unwrap_or_default();
         if of_host >= most {
-            return Err(format!(
-                "{host} has {most} already, which max.connections.per.ip allows"
-            ));
+            let why = format!("{host} has {most} already, which max.connections.per.ip allows");
+            return Err(Refusal::new("max.connections.per.ip", "", why));
         }
         counts.all += 1;
         counts.files += files;
@@ -93,6 +144,7 @@ impl OpenConnections {
         Ok(Pass {
             open: Arc::clone(self),
             host: Some(host.into()),
+            user: None,
             files,
         })
     }
@@ -114,6 +166,7 @@ impl OpenConnections {
         Ok(Pass {
             open: Arc::clone(self),
             host: Some(Box::default()),
+            user: None,
             files: 1,
         })
     }
@@ -122,19 +175,41 @@ impl OpenConnections {
     ///
     /// # Errors
     /// Brokers alone have the `most` connections that files allow.
-    pub(crate) fn enter_broker(self: &Arc<Self>, most: usize) -> Result<Pass, String> {
+    pub(crate) fn enter_broker(self: &Arc<Self>, most: usize) -> Result<Pass, Refusal> {
         let mut counts = lock(&self.counts);
         if counts.brokers >= most {
-            return Err(format!(
+            let why = format!(
                 "other brokers have {most} already, which the limit of open files (ulimit -n) allows"
-            ));
+            );
+            return Err(Refusal::new("max.connections", "", why));
         }
         counts.brokers += 1;
         Ok(Pass {
             open: Arc::clone(self),
             host: None,
+            user: None,
             files: 1,
         })
+    }
+}
+
+impl Pass {
+    /// Counts the connection for a user, unless it is a broker's or has a user already. A super user has no `limits`.
+    ///
+    /// # Errors
+    /// Which limit is reached.
+    pub(crate) fn identify(
+        &mut self,
+        user: &str,
+        groups: &[Box<str>],
+        teams: &Arc<Teams>,
+        limits: Option<UserLimits>,
+    ) -> Result<(), Refusal> {
+        if self.host.is_some() && self.user.is_none() {
+            let users = &mut lock(&self.open.counts).users;
+            self.user = Some(users.enter(user, groups, teams, limits)?);
+        }
+        Ok(())
     }
 }
 
@@ -145,6 +220,9 @@ impl Drop for Pass {
             counts.brokers -= 1;
             return;
         };
+        if let Some(user) = &self.user {
+            counts.users.leave(user);
+        }
         counts.all -= 1;
         counts.files -= self.files;
         if let Some(of_host) = counts.by_host.get_mut(host) {
@@ -158,8 +236,6 @@ impl Drop for Pass {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use chronik_model::config::{BrokerConfig, Layers};
 
     use super::*;
@@ -177,10 +253,16 @@ mod tests {
         assert!(
             enter("a", 10)
                 .unwrap_err()
+                .why
                 .contains("max.connections.per.ip")
         );
         let _third = enter("b", 10).unwrap();
-        assert!(enter("b", 10).unwrap_err().contains("max.connections or"));
+        assert!(
+            enter("b", 10)
+                .unwrap_err()
+                .why
+                .contains("max.connections or")
+        );
         drop(first);
         assert!(enter("b", 2).is_err());
         drop(enter("b", 3).unwrap());

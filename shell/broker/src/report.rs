@@ -7,7 +7,7 @@ use std::time::Duration;
 use chronik_disk::filesystem::{free_bytes, total_bytes};
 use chronik_disk::inodes::Inodes;
 use chronik_metrics::JournalCounters;
-use chronik_model::{Mono, NodeId};
+use chronik_model::{IntoBTree, Mono, NodeId};
 use chronik_runtime::freeze;
 use chronik_runtime::sync::lock;
 use chronik_status::{RaftReport, Report, ShardsReport, StateReport, Vitals};
@@ -80,6 +80,7 @@ impl Reporter {
             state,
             mirrors: hub.services.all().flat_map(|it| it.mirrors()).collect(),
             tables: hub.services.all().flat_map(|it| it.tables()).collect(),
+            teams: hub.services.all().flat_map(|it| it.teams()).into_btree(),
             rights: hub.callers.get().map(|it| it.report(now.mono)),
             // The survey adds the rest.
             ..Report::default()

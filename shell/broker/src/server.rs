@@ -20,6 +20,7 @@ mod retirement;
 mod service;
 mod startup;
 mod state;
+mod teams;
 
 use std::fmt;
 use std::io::{self, Read};

@@ -14,7 +14,7 @@ use chronik_node::{
     Client, ClusterView, Identity, PartitionAnswer, RegistryQuestion, SchemaQuestion, Shard, Ticket,
 };
 use chronik_runtime::clock::Clock;
-use chronik_status::{Report, TableStatus, Wish};
+use chronik_status::{Report, TableStatus, TeamShares, Wish};
 
 use crate::{MirrorStatus, Pieces, Problem, Request, Response, ResponseInParts, Route, Work};
 
@@ -82,6 +82,11 @@ pub trait Service: Debug + Send + Sync {
     /// Its part of [`Report::tables`].
     fn tables(&self) -> Vec<TableStatus> {
         Vec::new()
+    }
+
+    /// Its part of [`Report::teams`].
+    fn teams(&self) -> TeamShares {
+        TeamShares::new()
     }
 
     /// Metadata was published.

@@ -122,6 +122,8 @@ pub struct StoreSample {
     pub validated: Vec<ValidatedSample>,
     /// The schema registry.
     pub registry: RegistrySample,
+    /// How many connections were refused, by the limit and the user that has the most of it.
+    pub refused_connections: std::collections::BTreeMap<(&'static str, String), u64>,
     /// The accounts of quotas that were throttled lately.
     pub throttled: Vec<(Account, Throttled)>,
     /// The clients with the metrics that they have pushed, and the sums of their store.

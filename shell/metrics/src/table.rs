@@ -18,6 +18,7 @@ mod shares;
 mod space;
 mod speed;
 mod tables;
+mod teams;
 mod tls;
 mod traffic;
 mod transactions;
@@ -100,6 +101,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Does authentication succeed?",
         families: logins::LOGINS,
+    },
+    Section {
+        question: "Which team is near a limit?",
+        families: teams::TEAMS,
     },
     Section {
         question: "Who is throttled?",

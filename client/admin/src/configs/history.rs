@@ -2,6 +2,7 @@
 
 use chronik_client::{Client, ClientError, ClientResult, described};
 use chronik_client_core::Target;
+use chronik_model::config::Team;
 use chronik_model::{NodeId, TopicName, calendar};
 use chronik_status::config::{Answer, Change, Question, Resource};
 use serde::Serialize;
@@ -18,7 +19,7 @@ described! {
         pub time: String,
         /// Who asked.
         pub user: String,
-        /// The topic, broker, group or subscription.
+        /// The topic, broker, group, subscription or team.
         pub resource: String,
         /// The key.
         pub key: String,
@@ -68,6 +69,13 @@ pub fn reversal(client: &mut Client, number: u64, force: bool) -> ClientResult<A
     };
     let mut keys = fetch(client)?;
     keys.retain(|it| it.change == number);
+    let is_of_acls = |it: &Change| {
+        matches!(it.resource, Resource::Team(_)) && [Team::PREFIX, Team::USERS].contains(&&*it.key)
+    };
+    if keys.iter().any(is_of_acls) {
+        let why = "the team's ACLs would not follow".to_owned();
+        return Err(refused(why, ". Apply the earlier file instead"));
+    }
     let Some(first) = keys.first() else {
         return Err(refused(
             "the history does not have it".to_owned(),
@@ -106,6 +114,7 @@ fn resource_of(resource: &Resource) -> ClientResult<ConfigResource> {
         Resource::Broker(None) => ConfigResource::BrokerDefault,
         Resource::Group(group_id) => ConfigResource::Group(group_id.clone()),
         Resource::Subscription(name) => ConfigResource::Subscription(name.clone()),
+        Resource::Team(name) => ConfigResource::Team(name.clone()),
     })
 }
 

@@ -25,7 +25,9 @@ impl Alteration {
             ConfigResource::Broker(node) => Resource::Broker(Some(node.0)),
             ConfigResource::BrokerDefault => Resource::Broker(None),
             ConfigResource::Group(name) => Resource::Group(name.clone()),
-            ConfigResource::BrokerLogger(_) | ConfigResource::Subscription(_) => return None,
+            ConfigResource::BrokerLogger(_)
+            | ConfigResource::Subscription(_)
+            | ConfigResource::Team(_) => return None,
         };
         Some(Draft {
             resource,
@@ -84,7 +86,9 @@ pub fn warnings_of_each(
     let drafts = Vec::from_iter(drafts);
     let node = drafts.iter().flatten().find_map(|it| match it.resource {
         Resource::Broker(node) => node.map(NodeId),
-        Resource::Topic(_) | Resource::Group(_) | Resource::Subscription(_) => None,
+        Resource::Topic(_) | Resource::Group(_) | Resource::Subscription(_) | Resource::Team(_) => {
+            None
+        }
     });
     let asked = drafts.iter().filter(|it| it.is_some()).cloned();
     let mut told = ask(client, node, asked.collect()).into_iter();

@@ -23,7 +23,8 @@ pub(super) fn before_and_after(
         | ConfigResource::Topic(_)
         | ConfigResource::BrokerLogger(_)
         | ConfigResource::Group(_)
-        | ConfigResource::Subscription(_) => {
+        | ConfigResource::Subscription(_)
+        | ConfigResource::Team(_) => {
             let nodes = client.nodes().unwrap_or_default();
             // That one has just answered.
             let known = nodes.iter().find(|it| it.0 == plan.broker);

@@ -103,7 +103,8 @@ impl<'a> Case<'a> {
             | ConfigResource::BrokerDefault
             | ConfigResource::BrokerLogger(_)
             | ConfigResource::Group(_)
-            | ConfigResource::Subscription(_) => {
+            | ConfigResource::Subscription(_)
+            | ConfigResource::Team(_) => {
                 Vec::from_iter(client.all_topics()?.into_iter().map(|it| it.name))
             }
         };
@@ -230,7 +231,8 @@ fn guarded_key(resource: &ConfigResource, key: &str) -> Option<&'static ConfigKe
         }
         ConfigResource::BrokerLogger(_)
         | ConfigResource::Group(_)
-        | ConfigResource::Subscription(_) => None,
+        | ConfigResource::Subscription(_)
+        | ConfigResource::Team(_) => None,
     }
 }
 
@@ -248,7 +250,8 @@ fn edits(client: &mut Client, alteration: &Alteration, plan: &DryRun) -> Vec<Edi
         | ConfigResource::BrokerDefault
         | ConfigResource::BrokerLogger(_)
         | ConfigResource::Group(_)
-        | ConfigResource::Subscription(_) => None,
+        | ConfigResource::Subscription(_)
+        | ConfigResource::Team(_) => None,
     };
     let edits = changes.into_iter().map(|(key, change)| {
         let [old, new] = match &defaults {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::config::Teams;
 use chronik_model::{IntoBTree, NodeId, TopicName};
 use chronik_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use chronik_protocol::messages::incremental_alter_configs_request::{
@@ -28,6 +29,8 @@ pub enum ConfigResource {
     Group(String),
     /// A subscription to client metrics (KIP-714).
     Subscription(String),
+    /// A team. Only Chronik has them.
+    Team(String),
     /// What brokers without a value of their own use (KIP-226).
     BrokerDefault,
 }
@@ -54,6 +57,7 @@ impl ConfigResource {
             Self::BrokerLogger(node) => (8, node.0.to_string(), 6),
             Self::Subscription(name) => (16, name.clone(), 7),
             Self::Group(name) => (32, name.clone(), 8),
+            Self::Team(name) => (Teams::RESOURCE_TYPE, name.clone(), 3),
         }
     }
 }
@@ -121,7 +125,7 @@ pub fn alter_configs(
     })
 }
 
-/// The names of the groups or subscriptions that have settings of their own. `kind` is that variant.
+/// The names of the groups, subscriptions or teams that have settings of their own. `kind` is that variant.
 pub fn list_config_resources(
     kind: fn(String) -> ConfigResource,
 ) -> TypedCall<ListConfigResourcesRequest, Answer<Vec<String>>> {

@@ -1,11 +1,11 @@
-//! ACLs and quotas at a restore. They come after the records, so that they do not hinder it, and before the topics open.
+//! ACLs, quotas and teams at a restore. They come after the records, so that they do not hinder it, and before the topics open.
 
 use std::collections::BTreeMap;
 
 use chronik_cli::CommandError;
 use chronik_cli::report::count;
-use chronik_cli::transfer::cluster::Cluster;
-use chronik_cli::transfer::state::Quota;
+use chronik_cli::transfer::cluster::{Cluster, Owner};
+use chronik_cli::transfer::state::{Quota, Settings};
 use chronik_client::ClientError;
 use chronik_mirror::coordinator::{applies_to, left_out};
 use chronik_model::{ErrorCode, IntoBTree};
@@ -60,6 +60,7 @@ pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<Stri
         return Ok(Vec::new());
     }
     let mut notes = snapshot.rules_missing.clone();
+    notes.extend(restore_teams(plan, cluster)?);
     if snapshot.acls.is_empty() && snapshot.quotas.is_empty() {
         return Ok(notes);
     }
@@ -93,6 +94,30 @@ pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<Stri
         }
     }
     Ok(notes)
+}
+
+/// A team of the cluster's own stays. One that it refuses is a note: no record is at stake.
+fn restore_teams(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<String>, CommandError> {
+    let teams = &plan.snapshot.teams;
+    if teams.is_empty() {
+        return Ok(Vec::new());
+    }
+    let all = count(teams.len(), "team");
+    if !are_wanted(plan, cluster)? {
+        return Ok(vec![format!("{all} not restored: `--rules all` does that")]);
+    }
+    let present = match cluster.teams() {
+        Err(error @ ClientError::Refused { .. }) => {
+            return Ok(vec![format!("{all} not restored: {error}")]);
+        }
+        present => present?,
+    };
+    let restore = |(name, settings): (&String, &Settings)| match present.get(name) {
+        Some(own) => (own.settings != *settings)
+            .then(|| format!("team {name} is not restored: this cluster has its own")),
+        None => (cluster.set(Owner::Team(name), settings).err()).map(|it| it.to_string()),
+    };
+    Ok(teams.iter().filter_map(restore).collect())
 }
 
 /// A value of the cluster's own stays. A quota that it refuses is a note: no record is at stake.

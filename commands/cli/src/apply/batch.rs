@@ -12,11 +12,13 @@ use chronik_admin::words::Word;
 use chronik_admin::{AT_ONCE, Results};
 use chronik_client::calls::QuotaEdits;
 use chronik_client::{Client, ClientResult};
-use chronik_model::TopicName;
+use chronik_model::{ErrorCode, TopicName};
 
-use super::change::{Change, Passwords, alteration, of_group};
+use super::change::{Change, Passwords, alteration, of_group, of_team};
+use super::current::Current;
 use super::effects::Effect;
 use super::mistakes::Mistakes;
+use super::teams;
 use super::wanted::Wanted;
 
 /// Partitions that the topics of one request get, so that brokers answer in time. A topic with more goes alone.
@@ -80,6 +82,9 @@ impl<'a> Batch<'a> {
                 Change::ConfigureGroup(name, edits) => {
                     batch.alterations.push(of_group(name, edits))
                 }
+                Change::ConfigureTeam(name, edits) | Change::FinishTeam(name, edits) => {
+                    batch.alterations.push(of_team(name, edits))
+                }
                 Change::DeleteTopic(name) => batch.old_topics.push(name.clone()),
                 Change::SetPassword(user, mechanisms) => batch.passwords.push((user, mechanisms)),
                 Change::DeleteCredential(old) => batch.old_credentials.push(old),
@@ -99,6 +104,7 @@ impl<'a> Batch<'a> {
         &self,
         client: &mut Client,
         wanted: &Wanted,
+        current: &Current,
         mistakes: &mut Mistakes,
     ) -> ClientResult<()> {
         let mut open = Vec::from_iter(self.changes.iter().copied().cloned());
@@ -106,7 +112,12 @@ impl<'a> Batch<'a> {
         while !open.is_empty() {
             let results = Batch::of(&open).send(client, true)?;
             for (change, result) in std::mem::take(&mut open).into_iter().zip(results) {
-                if let Err(error) = result {
+                let new_team = change
+                    .topic()
+                    .and_then(|it| teams::changing(wanted, current, it));
+                if let Err(error) = result
+                    && (new_team.is_none() || error.code() != Some(ErrorCode::PolicyViolation))
+                {
                     open.extend(change.explain(client, error, wanted, mistakes)?);
                 }
             }

@@ -11,6 +11,7 @@ use chronik_admin::users::Credential;
 use chronik_admin::words::Word;
 use chronik_client::calls::{ConfigEdits, QuotaEdits};
 use chronik_client::{Client, ClientError, ClientResult, described};
+use chronik_model::config::Team;
 use chronik_model::{ErrorCode, TopicName};
 use chronik_status::config::Draft;
 use serde::Serialize;
@@ -38,6 +39,10 @@ pub(super) enum Change {
     Limit(Entity, QuotaEdits),
     CreateAcls(Vec<Acl>),
     DeleteAcls(Vec<Acl>),
+    /// A new team, or its limits and bounds.
+    ConfigureTeam(String, ConfigEdits),
+    /// Its prefix and users, or the removal of all its keys.
+    FinishTeam(String, ConfigEdits),
 }
 
 described! {
@@ -46,9 +51,9 @@ described! {
     pub struct Difference {
         /// create, alter or delete.
         pub action: &'static str,
-        /// topic, group, user, acl or quota.
+        /// topic, group, user, acl, quota or team.
         pub kind: &'static str,
-        /// The topic, the group, the user, the principal or the entity.
+        /// The topic, the group, the user, the principal, the entity or the team.
         pub name: String,
         /// The values, for people.
         pub detail: String,
@@ -68,18 +73,32 @@ impl Change {
     /// Changes are made in the order of their stages. Those of one stage share requests, which may name nothing twice.
     pub(super) fn stage(&self) -> (u8, &'static str) {
         match self {
-            Self::CreateTopic(..) => (0, ""),
-            Self::AddPartitions(..) => (1, ""),
-            Self::Configure(..) => (2, ""),
-            Self::DeleteTopic(_) => (3, ""),
-            Self::ConfigureGroup(..) => (4, ""),
-            Self::SetPassword(..) => (5, ""),
-            Self::DeleteCredential(old) => (6, old.mechanism),
+            Self::ConfigureTeam(..) => (0, ""),
+            Self::CreateTopic(..) => (1, ""),
+            Self::AddPartitions(..) => (2, ""),
+            Self::Configure(..) => (3, ""),
+            Self::DeleteTopic(_) => (4, ""),
+            Self::ConfigureGroup(..) => (5, ""),
+            Self::SetPassword(..) => (6, ""),
+            Self::DeleteCredential(old) => (7, old.mechanism),
             // Quotas may throttle this command, and ACLs may lock it out, so they come last.
-            Self::Limit(_, edits) if edits.iter().any(|it| it.1.is_some()) => (7, ""),
-            Self::Limit(..) => (8, ""),
-            Self::CreateAcls(_) => (9, ""),
-            Self::DeleteAcls(_) => (10, ""),
+            Self::Limit(_, edits) if edits.iter().any(|it| it.1.is_some()) => (8, ""),
+            Self::Limit(..) => (9, ""),
+            Self::CreateAcls(_) => (10, ""),
+            Self::DeleteAcls(_) => (11, ""),
+            Self::FinishTeam(..) => (12, ""),
+        }
+    }
+
+    /// The topic that it creates, enlarges or configures.
+    pub(super) const fn topic(&self) -> Option<&TopicName> {
+        if let Self::CreateTopic(name, _)
+        | Self::AddPartitions(name, _)
+        | Self::Configure(name, _) = self
+        {
+            Some(name)
+        } else {
+            None
         }
     }
 
@@ -188,6 +207,8 @@ impl Change {
             wanted.groups.get(name).map(|it| &it.at)
         } else if let Self::Limit(entity, _) = self {
             wanted.quotas.get(&entity.canonical()).map(|it| &it.at)
+        } else if let Self::ConfigureTeam(name, _) | Self::FinishTeam(name, _) = self {
+            wanted.teams.get(name).map(|it| &it.at)
         } else {
             None
         }
@@ -253,6 +274,9 @@ impl Change {
             })),
             Self::CreateAcls(new) => new.iter().map(|it| acl_line("create", it)).collect(),
             Self::DeleteAcls(old) => old.iter().map(|it| acl_line("delete", it)).collect(),
+            Self::ConfigureTeam(name, edits) | Self::FinishTeam(name, edits) => {
+                team_lines(name, current.teams.get(name), edits)
+            }
         }
     }
 }
@@ -271,6 +295,38 @@ pub(super) fn of_group(name: &str, edits: &ConfigEdits) -> Alteration {
         values: edits.clone(),
         reverts: None,
     }
+}
+
+pub(super) fn of_team(name: &str, edits: &ConfigEdits) -> Alteration {
+    Alteration {
+        resource: ConfigResource::Team(name.to_owned()),
+        values: edits.clone(),
+        reverts: None,
+    }
+}
+
+fn team_lines(name: &str, old: Option<&Team>, edits: &ConfigEdits) -> Vec<Difference> {
+    let line = |action, detail| Difference {
+        action,
+        kind: "team",
+        name: name.to_owned(),
+        detail,
+    };
+    let Some(old) = old else {
+        let values = edits
+            .iter()
+            .filter_map(|(key, it)| Some(format!("{key}={}", it.as_ref()?)));
+        return vec![line("create", Vec::from_iter(values).join(" "))];
+    };
+    if edits.contains(&(Team::PREFIX.to_owned(), None)) {
+        return vec![line("delete", "its topics and groups stay".to_owned())];
+    }
+    let altered = |(key, new): &(String, Option<String>)| {
+        let [old, new] =
+            [old.settings.get(key), new.as_ref()].map(|it| it.map_or("none", String::as_str));
+        line("alter", edited(key, Some(old), Some(new)))
+    };
+    edits.iter().map(altered).collect()
 }
 
 fn edited(key: &str, old: Option<&str>, new: Option<&str>) -> String {

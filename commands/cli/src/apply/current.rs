@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_admin::acls::{self, Acl, Caller, Selection};
 use chronik_admin::quotas::{self, Entity};
 use chronik_admin::words::Word;
-use chronik_admin::{AT_ONCE, own_topics, users};
+use chronik_admin::{AT_ONCE, own_topics, teams, users};
 use chronik_client::calls::{self, ConfigResource, ConfigValues};
 use chronik_client::{BrokerError, Client, ClientResult, OrRefused};
+use chronik_model::config::Teams;
 use chronik_model::{ErrorCode, TopicName};
 
 use super::Kind;
@@ -23,6 +24,7 @@ pub(super) struct Current {
     pub(super) quotas: BTreeMap<Entity, BTreeMap<String, f64>>,
     /// The settings of those that have any of their own.
     pub(super) groups: BTreeMap<String, BTreeMap<String, String>>,
+    pub(super) teams: Teams,
     pub(super) lacks_authorizer: bool,
     /// The user of SCRAM who runs the command.
     pub(super) own_user: Option<String>,
@@ -78,7 +80,22 @@ impl Current {
                 values.extend(it.value.as_f64().map(|value| (it.key, value)));
             }
         }
+        if kinds.contains(&Kind::Teams) {
+            current.teams = teams::all(client)?;
+        }
         Ok(current)
+    }
+
+    /// Adds the teams, so that files without them leave their ACLs alone.
+    ///
+    /// # Errors
+    /// Those of [`Client::call`].
+    pub(super) fn read_teams_if_allowed(&mut self, client: &mut Client) -> ClientResult<()> {
+        match teams::all(client) {
+            Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {}
+            all => self.teams = all?,
+        }
+        Ok(())
     }
 
     /// Adds the settings of these groups.

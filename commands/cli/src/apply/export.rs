@@ -10,7 +10,7 @@ use clap::Args;
 use serde_json::{Map, Value, json};
 
 use super::current::Current;
-use super::{Kind, omissions};
+use super::{Kind, omissions, teams};
 use crate::output::{Output, prefixed, tell};
 
 /// Arguments of `export`.
@@ -54,6 +54,10 @@ pub(crate) fn export(args: &ExportArgs, client: &mut Client) -> ClientResult<Out
     // An empty section would say that there are none, and allow `apply` to delete them all.
     if is_partial && current.topics.is_empty() {
         kinds.remove(&Kind::Topics);
+    }
+    // Earlier versions know no such section.
+    if args.only.is_empty() && current.teams.is_empty() {
+        kinds.remove(&Kind::Teams);
     }
     let (json, mut lines) = file(&current, &kinds);
     if is_partial {
@@ -123,35 +127,8 @@ fn items(current: &Current, kind: Kind) -> Vec<Item> {
             (current.groups.iter())
                 .map(|(name, it)| item(&[("name", json!(name)), ("config", json!(it))])),
         ),
-        Kind::Acls => {
-            let mut grouped = BTreeMap::<_, Vec<_>>::new();
-            for acl in &current.acls {
-                grouped
-                    .entry(Acl {
-                        operation: "",
-                        ..acl.clone()
-                    })
-                    .or_default()
-                    .push(acl.operation);
-            }
-            Vec::from_iter(grouped.into_iter().map(|(acl, operations)| {
-                let name = if acl.resource_type == "cluster" {
-                    json!(true)
-                } else {
-                    json!(acl.name)
-                };
-                item(&[
-                    (acl.permission, json!(acl.principal)),
-                    (acl.resource_type, name),
-                    (
-                        "pattern",
-                        json!(Some(acl.pattern).filter(|it| *it != "literal")),
-                    ),
-                    ("operations", json!(operations)),
-                    ("host", json!(Some(acl.host).filter(|it| it != "*"))),
-                ])
-            }))
-        }
+        Kind::Teams => Vec::from_iter(current.teams.iter().map(|it| item(&teams::fields(it)))),
+        Kind::Acls => acl_items(current),
         Kind::Quotas => Vec::from_iter(current.quotas.iter().map(|(entity, values)| {
             let parts = entity
                 .canonical()
@@ -172,6 +149,38 @@ fn items(current: &Current, kind: Kind) -> Vec<Item> {
                 .collect()
         })),
     }
+}
+
+/// Without those that the exported teams stand for.
+fn acl_items(current: &Current) -> Vec<Item> {
+    let of_teams = current.teams.iter().flat_map(chronik_admin::teams::acls);
+    let mut grouped = BTreeMap::<_, Vec<_>>::new();
+    for acl in current.acls.difference(&of_teams.into_btree()) {
+        grouped
+            .entry(Acl {
+                operation: "",
+                ..acl.clone()
+            })
+            .or_default()
+            .push(acl.operation);
+    }
+    Vec::from_iter(grouped.into_iter().map(|(acl, operations)| {
+        let name = if acl.resource_type == "cluster" {
+            json!(true)
+        } else {
+            json!(acl.name)
+        };
+        item(&[
+            (acl.permission, json!(acl.principal)),
+            (acl.resource_type, name),
+            (
+                "pattern",
+                json!(Some(acl.pattern).filter(|it| *it != "literal")),
+            ),
+            ("operations", json!(operations)),
+            ("host", json!(Some(acl.host).filter(|it| it != "*"))),
+        ])
+    }))
 }
 
 fn item(fields: &[(&str, Value)]) -> Item {

@@ -4,10 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_admin::acls::Acl;
 use chronik_admin::quotas::Entity;
+use chronik_admin::teams::acls;
 use chronik_admin::topics::NewTopic;
 use chronik_admin::users::{Credential, DEFAULT_ITERATIONS, MECHANISMS};
 use chronik_client::calls::ConfigEdits;
 use chronik_client::{ClientError, ClientResult, KeyValue, plain};
+use chronik_model::config::Teams;
 use chronik_model::{ErrorCode, IntoBTree, TopicName};
 
 use super::change::Change;
@@ -15,7 +17,7 @@ use super::current::{Current, CurrentTopic};
 use super::mistakes::Mistakes;
 use super::settings::is_same;
 use super::wanted::{PasswordSource, Wanted, WantedSettings, WantedTopic};
-use super::{ApplyArgs, Kind};
+use super::{ApplyArgs, Kind, teams};
 use crate::report::count;
 
 #[derive(Debug, Default)]
@@ -69,11 +71,20 @@ pub(super) fn plan(
         mistakes,
         plan,
     };
+    let deletes_teams = args.delete_unlisted.contains(&Kind::Teams);
+    let new_teams = teams::plan(
+        wanted,
+        current,
+        deletes_teams,
+        &mut planner.plan.changes,
+        planner.mistakes,
+    );
     planner.topics();
+    teams::check_topics(wanted, current, &planner.plan.changes, planner.mistakes);
     planner.groups();
     planner.users();
     planner.quotas();
-    planner.acls();
+    planner.acls(&new_teams);
     Ok(planner.plan)
 }
 
@@ -310,7 +321,8 @@ impl Planner<'_> {
         }
     }
 
-    fn acls(&mut self) {
+    /// `teams` are those after the plan.
+    fn acls(&mut self, teams: &Teams) {
         let (wanted, mut new, mut warnings) = (self.wanted, Vec::new(), BTreeSet::new());
         for (acl, at) in &wanted.acls {
             warnings.extend(acl.warning().map(|it| format!("{at}: {it}")));
@@ -325,12 +337,17 @@ impl Planner<'_> {
             let refusal = ClientError::refused("create ACLs", code, None);
             self.mistakes.add(&wanted.acls[acl].error(refusal));
         }
+        self.acls_of_teams(teams, &mut new);
+        let all_teams = teams.iter().chain(self.current.teams.iter());
+        let of_teams: BTreeSet<_> = all_teams.flat_map(acls).into_btree();
         let principals: BTreeSet<_> = wanted.acls.keys().map(|it| &it.principal).into_btree();
         let deletes_all = self.args.delete_unlisted.contains(&Kind::Acls);
         let others = self.current.acls.iter().filter(|acl| {
             let user = acl.principal.strip_prefix("User:").unwrap_or_default();
             let is_named = principals.contains(&acl.principal) || wanted.users.contains_key(user);
-            !wanted.acls.contains_key(acl)
+            wanted.kinds.contains(&Kind::Acls)
+                && !wanted.acls.contains_key(acl)
+                && !of_teams.contains(acl)
                 && (is_named || deletes_all)
                 && !self.is_unmanaged(Kind::Users, user)
         });
@@ -347,6 +364,28 @@ impl Planner<'_> {
         if !others.is_empty() {
             self.remove(Kind::Acls, true, Change::DeleteAcls(others));
         }
+    }
+
+    /// Adds to `new` what the teams of the files lack. The ACLs of a user who leaves a team go without a flag.
+    fn acls_of_teams(&mut self, teams: &Teams, new: &mut Vec<Acl>) {
+        let (wanted, current) = (self.wanted, self.current);
+        let listed = teams
+            .iter()
+            .filter(|it| wanted.teams.contains_key(&it.name));
+        let is_lacking = |it: &Acl| !current.acls.contains(it) && !wanted.acls.contains_key(it);
+        let mut lacking = listed.flat_map(acls).filter(is_lacking).peekable();
+        if !current.lacks_authorizer {
+            new.extend(lacking);
+        } else if lacking.peek().is_some() {
+            let note = "teams get no ACLs: this cluster has no authorizer, so everybody may use their topics";
+            self.plan.notes.push(note.to_owned());
+        }
+        let staying: BTreeSet<_> = teams.iter().flat_map(acls).into_btree();
+        let is_over = |it: &Acl| {
+            current.acls.contains(it) && !staying.contains(it) && !wanted.acls.contains_key(it)
+        };
+        let over = Vec::from_iter(current.teams.iter().flat_map(acls).filter(is_over));
+        (self.plan.changes).extend((!over.is_empty()).then_some(Change::DeleteAcls(over)));
     }
 
     /// Refuses changes that their author could not undo, and names the denials that it may not have meant for itself.

@@ -12,6 +12,7 @@ use chronik_model::TopicName;
 
 use super::mistakes::Mistakes;
 use super::settings::for_brokers;
+use super::teams::{self, WantedTeam};
 use super::yaml::{Location, Node};
 use super::{Kind, strimzi};
 use crate::args::parse_non_empty;
@@ -26,6 +27,7 @@ pub(super) struct Wanted {
     pub(super) acls: BTreeMap<Acl, Location>,
     pub(super) quotas: BTreeMap<Entity, WantedQuota>,
     pub(super) groups: BTreeMap<String, WantedGroup>,
+    pub(super) teams: BTreeMap<String, WantedTeam>,
     /// Topics and users whose resources Strimzi is told to leave alone.
     pub(super) unmanaged: BTreeSet<(Kind, String)>,
     pub(super) notes: Vec<String>,
@@ -96,7 +98,7 @@ impl Wanted {
         }
         strimzi::read(&resources, strimzi_cluster, &mut wanted, mistakes);
         if wanted.kinds.is_empty() {
-            let why = "the files list no topics, users, acls, quotas or groups. See an example with: export";
+            let why = "the files list no topics, users, acls, quotas, groups or teams. See an example with: export";
             return Err(ClientError::Usage(why.to_owned()));
         }
         Ok(wanted)
@@ -189,11 +191,19 @@ impl Wanted {
                     Kind::Acls => self.read_acls(item, mistakes),
                     Kind::Quotas => self.read_quota(item, mistakes),
                     Kind::Groups => self.read_group(item, mistakes),
+                    Kind::Teams => self.read_team(item, mistakes),
                 };
                 mistakes.note(read);
             }
         }
         Ok(())
+    }
+
+    fn read_team(&mut self, item: &Node, mistakes: &mut Mistakes) -> ClientResult<()> {
+        let new = teams::read(item, mistakes)?;
+        let at = new.at.clone();
+        let earlier = self.teams.insert(new.team.name.clone(), new);
+        once("team", &at, earlier.map(|it| it.at))
     }
 
     fn read_group(&mut self, item: &Node, mistakes: &mut Mistakes) -> ClientResult<()> {

@@ -45,7 +45,7 @@ pub struct CreateArgs {
     /// Copy the offsets of only these groups, with * for any characters [default: all].
     #[arg(long, value_delimiter = ',', value_name = "GROUP")]
     groups: Vec<String>,
-    /// Copy all ACLs and quotas, only the permissions on the mirrored topics, or none [default: all; with --topic: topics].
+    /// Copy all ACLs, quotas and teams, only the permissions on the mirrored topics, or none [default: all; with --topic: topics].
     #[arg(long, value_parser = parse_rules, value_name = "all|topics|none")]
     rules: Option<Rules>,
     /// Leave out records that are older than this (12h, 7d, 2026-03-01). Compacted topics are copied whole.

@@ -20,7 +20,7 @@ use super::bucket::Bucket;
 use super::groups::{self, ByPartition};
 use super::plan::{Plan, check_not_foreign};
 use super::schemas::leave_gap;
-use super::sending::{attach_again, send_records, send_topics};
+use super::sending::{attach_again, send_records, send_teams, send_topics};
 use super::shares::Shares;
 use super::{Tiered, holes, nodes, partition_of, verify};
 use crate::args::GlobalArgs;
@@ -104,6 +104,7 @@ pub(super) fn run(args: &RecoverArgs, globals: &GlobalArgs) -> CommandResult {
         let ends = ends(&mut cluster, &plan)?;
         let mut restored = stored.restore(&mut cluster, &ends, &plan.replaced)?;
         restored.0 += shares.restore(&mut cluster, &ends)?;
+        send_teams(&mut cluster, &catalog)?;
         cluster.recover(last_step(&catalog, &damaged), "end the recovery")?;
         Ok::<_, CommandError>(restored)
     };

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use chronik_client::ClientError;
+use chronik_controller::{ConfigTarget, MetadataRecord, decode_batch};
 use chronik_model::tier::{CatalogPartitions, CatalogTopic, Recovery};
 use chronik_model::{ErrorCode, PartitionIndex, TopicPartition};
 use chronik_tier::catalog::Catalog;
@@ -19,11 +20,35 @@ const PARTITIONS_AT_ONCE: usize = 1000;
 
 /// The settings of the cluster, its ACLs and its quotas.
 pub(super) fn send_records(cluster: &mut Cluster, catalog: &Catalog) -> Result<(), CommandError> {
-    for records in catalog.contents.records.0.chunks(RECORDS_AT_ONCE) {
-        let step = Recovery::Records(records.to_vec());
-        cluster.recover(step, "recover settings, ACLs and quotas")?;
+    send_entries(
+        cluster,
+        catalog,
+        |it| !is_team(it),
+        "recover settings, ACLs and quotas",
+    )
+}
+
+/// They come after the groups, of which a team may have more than its limit.
+pub(super) fn send_teams(cluster: &mut Cluster, catalog: &Catalog) -> Result<(), CommandError> {
+    send_entries(cluster, catalog, is_team, "recover the teams")
+}
+
+fn send_entries(
+    cluster: &mut Cluster,
+    catalog: &Catalog,
+    is_chosen: fn(&[u8]) -> bool,
+    what: &str,
+) -> Result<(), CommandError> {
+    let chosen = catalog.contents.records.0.iter().filter(|it| is_chosen(it));
+    for records in Vec::from_iter(chosen.cloned()).chunks(RECORDS_AT_ONCE) {
+        cluster.recover(Recovery::Records(records.to_vec()), what)?;
     }
     Ok(())
+}
+
+fn is_team(entry: &[u8]) -> bool {
+    let records = decode_batch(entry).unwrap_or_default();
+    matches!(records.first(), Some(MetadataRecord::ConfigSet(it)) if matches!(it.target, ConfigTarget::Team(_)))
 }
 
 /// A topic that turns out to be deleted in the cluster leaves the plan.

@@ -25,7 +25,7 @@ pub struct TrimArgs {
     #[command(flatten)]
     topics: Selection,
     /// Delete the records. Without it the command only says which those are.
-    #[arg(long)]
+    #[arg(long, short = 'y', visible_alias = "yes")]
     accept_data_loss: bool,
 }
 

@@ -12,6 +12,7 @@ mod peers;
 mod recovery;
 mod request_bytes;
 mod requests;
+mod teams;
 mod tiers;
 
 use std::collections::VecDeque;

@@ -3,6 +3,7 @@
 //! The heads count as unpublished, so nothing is uploaded or deleted before a catalog of this cluster has fenced the other one.
 
 use bytes::Bytes;
+use chronik_model::config::Teams;
 use chronik_model::config::TopicTiering;
 use chronik_model::gap::Gap;
 use chronik_model::rng::Rng;
@@ -92,6 +93,7 @@ fn records(context: &Context<'_>, entries: &[Bytes]) -> Decided {
     }
     // The command plans new gaps behind these.
     records.retain(|it| !matches!(it, MetadataRecord::Tier(TierRecord::Gaps { .. })));
+    let mut teams = Teams::clone(context.image.teams());
     for record in &records {
         if let MetadataRecord::ConfigSet(ConfigSet { target, key, value }) = record {
             let checked = match (target, value) {
@@ -99,6 +101,11 @@ fn records(context: &Context<'_>, entries: &[Bytes]) -> Decided {
                     context.validator.broker(None, key, value)
                 }
                 (ConfigTarget::Group(_) | ConfigTarget::Subscription(_), Some(_)) => Ok(()),
+                (ConfigTarget::Team(name), Some(value)) => {
+                    crate::teams::check_level(context.image)?;
+                    teams.set(name, key, Some(value));
+                    Ok(())
+                }
                 _ => Err(format!("no catalog has this setting of {key}")),
             };
             checked.map_err(|why| RequestError::new(ErrorCode::InvalidConfig, why))?;
@@ -109,6 +116,8 @@ fn records(context: &Context<'_>, entries: &[Bytes]) -> Decided {
             return invalid("a catalog has no such record".to_owned());
         }
     }
+    let mut checked = Teams::default();
+    (teams.iter().try_for_each(|it| checked.put(it.clone()))).or_else(invalid)?;
     records.retain(|it| !crate::registry::lowers_floor(context.image, it));
     Ok(records)
 }

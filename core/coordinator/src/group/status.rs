@@ -64,6 +64,12 @@ pub struct StoredOffset<'a> {
 }
 
 impl GroupCoordinator {
+    /// The ids of its groups from `first` on, in order.
+    pub fn group_ids_from<'a>(&'a self, first: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+        let range = (Bound::Included(first), Bound::Unbounded);
+        self.groups.by_id.range::<str, _>(range).map(|it| &**it.0)
+    }
+
     /// The groups behind `after`, or all, in order of their ids, each with its offsets.
     pub fn stored_offsets(
         &self,

@@ -14,6 +14,7 @@ use chronik_controller::{
 };
 use chronik_messages::error_code::refusal;
 use chronik_messages::{LogLevel, LoggerChange, ROOT_LOGGER};
+use chronik_model::config::Teams;
 use chronik_model::rights::Operation;
 use chronik_model::{ErrorCode, IntoBTree, NodeId, Principal, TopicName};
 use chronik_protocol::messages::StrBytes;
@@ -54,12 +55,13 @@ pub(super) fn parse(
         GROUP => Ok(ConfigResource::Group(name.to_owned())),
         CLIENT_METRICS if name.is_empty() => invalid("a subscription needs a name".to_owned()),
         CLIENT_METRICS => Ok(ConfigResource::Subscription(name.to_owned())),
+        Teams::RESOURCE_TYPE => Ok(ConfigResource::Team(name.to_owned())),
         unknown => invalid(format!("resources of type {unknown} have no configs here")),
     }
 }
 
-/// Refuses a client that may not describe or alter the configs of a resource. The cluster stands for brokers, their loggers
-/// and client metrics.
+/// Refuses a client that may not describe or alter the configs of a resource. The cluster stands for brokers, their loggers,
+/// client metrics and teams.
 ///
 /// # Errors
 /// The code of the resource's type.
@@ -224,6 +226,10 @@ fn check_resource(
             keep_compaction(context.view, name, changes, mode.incremental)
         }
         ConfigResource::Group(group) => check_dead_letters(context, group, changes),
+        // A controller of an earlier version could not read the request.
+        ConfigResource::Team(_) => (context.view.image.level())
+            .allows("a team", Teams::FORM.level())
+            .map_err(|why| refusal(ErrorCode::InvalidConfig, why)),
         ConfigResource::Broker(_) | ConfigResource::Subscription(_) => Ok(()),
     }
 }

@@ -5,7 +5,7 @@
 //! - A broker without a name stands for what is set for all brokers while they run.
 //! - Synonyms on request; v3 adds types, and documentation on request (KIP-569).
 //! - The loggers of this broker each have their level (KIP-412).
-//! - A group need not exist, nor a subscription to client metrics (KIP-714).
+//! - A group need not exist, nor a subscription to client metrics (KIP-714), nor a team.
 //! - Where documentation is asked for, it says which keys have no effect here.
 //! - A resource that is named twice is answered once.
 //! - The tagged field [`CONFIG_TAG`] asks when changes count, for the history, for a dry run, for risks, or who the caller is.
@@ -22,7 +22,7 @@ use chronik_controller::{ConfigResource, RequestError};
 use chronik_messages::LogLevel;
 use chronik_messages::error_code::refusal;
 use chronik_model::config::{
-    ConfigKey, ConfigSource, DescribedConfig, DescribedSynonym, Effect, UNSET_DEFAULTS,
+    ConfigKey, ConfigSource, DescribedConfig, DescribedSynonym, Effect, Team, UNSET_DEFAULTS,
     describe_broker, describe_cluster_default, describe_group, describe_subscription,
     describe_topic,
 };
@@ -226,6 +226,10 @@ fn configs_of(
             let none = BTreeMap::new();
             let own = context.view.image.subscription(name);
             Ok(describe_subscription(own.unwrap_or(&none)))
+        }
+        ConfigResource::Team(name) => {
+            let team = context.view.image.teams().get(name);
+            Ok(team.map(Team::describe).unwrap_or_default())
         }
     }
 }

@@ -2,9 +2,11 @@
 //!
 //! - v0 lists subscriptions to client metrics only; v1 also topics, brokers, their loggers
 //!   and groups with configs.
-//! - No types mean all of them; a type that is not known is UNSUPPORTED_VERSION.
+//! - No types mean all of Kafka's. Teams are listed only on request, as Kafka's tools do not know their type.
+//! - A type that is not known is UNSUPPORTED_VERSION.
 
 use chronik_model::ErrorCode;
+use chronik_model::config::Teams;
 use chronik_protocol::messages::list_config_resources_response::ConfigResource;
 use chronik_protocol::messages::{
     ListConfigResourcesRequest, ListConfigResourcesResponse, StrBytes,
@@ -18,7 +20,8 @@ const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
-const ALL: [i8; 5] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP];
+const TEAM: i8 = Teams::RESOURCE_TYPE;
+const ALL: [i8; 6] = [TOPIC, BROKER, BROKER_LOGGER, CLIENT_METRICS, GROUP, TEAM];
 
 pub(super) fn handle(
     context: &Context<'_>,
@@ -33,7 +36,7 @@ pub(super) fn handle(
     } else {
         let is_wanted = |each: &i8| match reply.version {
             0 => *each == CLIENT_METRICS,
-            _ => asked.is_empty() || asked.contains(each),
+            _ => (asked.is_empty() && *each != TEAM) || asked.contains(each),
         };
         let wanted = ALL.into_iter().filter(is_wanted);
         let resources = wanted.flat_map(|resource_type| {
@@ -70,6 +73,10 @@ fn names_of(context: &Context<'_>, resource_type: i8) -> Vec<StrBytes> {
         CLIENT_METRICS => {
             let subscriptions = context.view.image.subscriptions();
             subscriptions.map(|(name, _)| text(name.as_str())).collect()
+        }
+        TEAM => {
+            let teams = context.view.image.teams().iter();
+            teams.map(|team| text(team.name.as_str())).collect()
         }
         _ => Vec::new(),
     }

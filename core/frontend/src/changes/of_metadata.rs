@@ -160,6 +160,7 @@ fn settings(request: &AlterConfigs, altered: &ResourceChanges) -> Vec<Change> {
         ConfigResource::Broker(None) => ("all brokers".to_owned(), true),
         ConfigResource::Group(name) => (format!("group {name}"), false),
         ConfigResource::Subscription(name) => (format!("subscription {name}"), false),
+        ConfigResource::Team(name) => (format!("team {name}"), false),
     };
     let of_key = |ConfigChange { key, op, value }: &ConfigChange| {
         let object = format!("{key} of {whose}");

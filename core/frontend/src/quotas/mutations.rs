@@ -5,6 +5,7 @@
 //! that know THROTTLING_QUOTA_EXCEEDED get it; older ones are served and then wait.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use chronik_controller::{
     ControllerReply, ControllerRequest, MAX_PARTITIONS_PER_TOPIC, MetadataImage, NewPartitions,
@@ -99,17 +100,23 @@ impl Throttles {
             TopicRef::Name(name) => name,
             TopicRef::Id(_) => panic!("these requests name their topics"),
         };
-        match reply {
-            ControllerReply::CreateTopics(results) => all.settle(results, by_name, name),
-            ControllerReply::CreatePartitions(results) => all.settle(results, by_name, name),
-            ControllerReply::DeleteTopics(results) => all.settle(results, Clone::clone, |it| it),
-            _ => {}
-        }
-        let delay = self.tally(now, connection, KEY, |tally| {
-            tally.add(-all.counted.values().copied().map(f64::from).sum::<f64>());
-            waits.then(|| tally.impose(0.0))
-        });
-        let delay = delay.flatten().unwrap_or_default();
+        let mut take_back = |all: &Mutations| {
+            let delay = self.tally(now, connection, KEY, |tally| {
+                tally.add(-all.counted.values().copied().map(f64::from).sum::<f64>());
+                waits.then(|| tally.impose(0.0))
+            });
+            delay.flatten().unwrap_or_default()
+        };
+        let delay = match reply {
+            ControllerReply::CreateTopics(results) => all.settle(results, by_name, name, take_back),
+            ControllerReply::CreatePartitions(results) => {
+                all.settle(results, by_name, name, take_back)
+            }
+            ControllerReply::DeleteTopics(results) => {
+                all.settle(results, Clone::clone, |it| it, take_back)
+            }
+            _ => take_back(&all),
+        };
         self.throttle(now, connection, number, all.api, delay);
     }
 }
@@ -143,21 +150,25 @@ impl Mutations {
         });
     }
 
-    /// Leaves in `counted` what was not done.
+    /// Leaves in `counted` what was not done, for `take_back`. Returns how long the client has to wait after that.
     fn settle<K, V>(
         &mut self,
         results: &mut Vec<(K, Result<V, RequestError>)>,
         reference: impl Fn(&K) -> TopicRef,
         label: impl Fn(TopicRef) -> K,
-    ) {
+        take_back: impl FnOnce(&Self) -> Duration,
+    ) -> Duration {
         for (topic, _) in results.iter().filter(|(_, result)| result.is_ok()) {
             self.counted.remove(&reference(topic));
         }
+        let delay = take_back(self);
+        let seconds = delay.as_millis().div_ceil(1_000);
         let message =
-            "the quota controller_mutation_rate is used up: try again after throttle_time_ms";
+            format!("the quota controller_mutation_rate is used up: try again in {seconds} s");
         let error = refusal(ErrorCode::ThrottlingQuotaExceeded, message);
         let refused = self.refused.drain(..);
         results.extend(refused.map(|topic| (label(topic), Err(error.clone()))));
+        delay
     }
 }
 

@@ -101,6 +101,8 @@ pub struct NetworkSettings {
     pub max_connections: usize,
     /// Connections held open by one address.
     pub max_connections_per_ip: usize,
+    /// Connections held open by one user.
+    pub max_connections_per_user: usize,
     /// Number of the windows over which quotas are measured, and the seconds of each.
     pub quota_windows: (u32, u32),
     /// The same for `controller_mutation_rate`.
@@ -335,6 +337,7 @@ fn network(broker: &Broker<'_>) -> NetworkSettings {
         ),
         max_connections: broker.number("max.connections"),
         max_connections_per_ip: broker.number("max.connections.per.ip"),
+        max_connections_per_user: broker.number("chronik.max.connections.per.user"),
         max_incremental_fetch_session_cache_slots: broker
             .number("max.incremental.fetch.session.cache.slots"),
         max_request_partition_size_limit: broker.number("max.request.partition.size.limit"),
@@ -509,6 +512,7 @@ mod tests {
             controller_quota_windows: (11, 1),
             max_connections: 2_147_483_647,
             max_connections_per_ip: 2_147_483_647,
+            max_connections_per_user: 2_147_483_647,
             max_incremental_fetch_session_cache_slots: 1000,
             max_request_partition_size_limit: 2000,
             socket_request_max_bytes: 100 << 20,

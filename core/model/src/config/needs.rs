@@ -24,7 +24,7 @@ pub fn unmet_need(name: &str, value: &str) -> Option<&'static str> {
             "remove it, and write the address to listen on as listeners=PLAINTEXT://HOST:PORT"
         }
         "alter.config.policy.class.name" | "create.topic.policy.class.name" => {
-            "no policy is enforced, so allow Create and AlterConfigs only to a user that checks its changes, with `chronik acl create`"
+            "no Java class is loaded, so give each team limits and bounds for its topics, under `teams` in a file for `chronik apply`"
         }
         "confluent.schema.registry.url" => "name the schema registry in registry.url",
         "control.plane.listener.name" => {

@@ -60,6 +60,7 @@ impl Form<'_> {
             Self::Key("chronik.clock.confirmed.ms" | "chronik.unset.defaults") => FOUR,
             Self::Field("transaction pause") | Self::Tag(83, 10_002) => FOUR,
             Self::Record(37, 0) | Self::Question(62 | 63) | Self::Request(10_017, 0) => FOUR,
+            Self::Record(44, 0) | Self::Field("team") | Self::Key("chronik.max.connections.per.user") => FOUR,
 
             // Level 3, which is released.
             Self::Record(1..=18 | 24 | 32..=36 | 0x81..=0x83 | 0x93 | 0x94 | 0x99, 0) => OLDEST,
@@ -153,6 +154,7 @@ mod tests {
         "replica limit",
         "share extension",
         "share states",
+        "team",
         "token groups",
         "transaction pause",
         "unreached",

@@ -30,6 +30,10 @@ impl Kind for GroupCoordinator {
         view.broker.groups.offsets_commit_timeout_ms
     }
 
+    fn has_group(&self, id: &str) -> bool {
+        self.group_ids_from(id).next() == Some(id)
+    }
+
     fn stepped(host: &mut Host<Self>, slot: LogSlot, cx: &mut Context<'_>) {
         host.hold_orders(slot, cx);
     }

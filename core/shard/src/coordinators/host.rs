@@ -5,6 +5,7 @@ use std::sync::Arc;
 use chronik_coordinator::{Appends, Outcome, Topics};
 use chronik_messages::{PartitionAnswer, Permissions, ViewTopics};
 use chronik_model::rng::Rng;
+use chronik_model::usage::{Full, StateKind, pattern_of};
 use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::store::StoreError;
@@ -104,6 +105,14 @@ impl<C: Kind> Host<C> {
         };
         match self.coordinator_for(cx.replicas, asked.partition, &request, appends) {
             Ok(slot) => {
+                let founded = self.founded_by(slot, &request, cx.replicas);
+                let allowance = founded
+                    .as_ref()
+                    .and_then(|it| cx.replicas.allowances.of(it));
+                if allowance.is_some_and(|it| it.groups == 0) {
+                    let refusal = PartitionAnswer::Failed(ErrorCode::PolicyViolation);
+                    return cx.out.answer(asker, refusal);
+                }
                 let added_bytes = self.get_mut(slot).machine.added_bytes(&request);
                 if !cx.replicas.growth.take(added_bytes) {
                     // Clients repeat the request, and the next count decides it.
@@ -124,9 +133,26 @@ impl<C: Kind> Host<C> {
                     }
                 };
                 self.step(now, slot, &asked.permissions, handle, cx);
+                if let Some(id) = founded.filter(|it| self.get_mut(slot).machine.has_group(it))
+                    && let Some(allowance) = cx.replicas.allowances.of(&id)
+                {
+                    allowance.groups = allowance.groups.saturating_sub(1);
+                }
             }
             Err(error) => cx.out.answer(asker, PartitionAnswer::Failed(error)),
         }
+    }
+
+    /// The group that a request would create, if any team has a limit.
+    fn founded_by(
+        &self,
+        slot: LogSlot,
+        request: &C::Request,
+        replicas: &Replicas,
+    ) -> Option<Arc<str>> {
+        let adds = |it: &Hosted<C>| it.machine.adds(request, StateKind::Groups);
+        let founds = !replicas.allowances.0.is_empty() && self.hosted.get(&slot).is_some_and(adds);
+        founds.then(|| C::subject(request))?
     }
 
     /// The coordinator that can take the request now.
@@ -143,10 +169,12 @@ impl<C: Kind> Host<C> {
         let hosted = self.hosted.get(&slot);
         let hosted = hosted.ok_or(ErrorCode::NotCoordinator)?;
         let Hosted { state, machine, .. } = hosted;
+        let refuses = |full: &Full| {
+            machine.adds(request, full.kind)
+                && C::subject(request).is_none_or(|id| full.refuses(&pattern_of(&id)))
+        };
         match state {
-            State::Ready if self.full.iter().any(|kind| machine.adds(request, *kind)) => {
-                Err(ErrorCode::PolicyViolation)
-            }
+            State::Ready if self.full.iter().any(refuses) => Err(ErrorCode::PolicyViolation),
             State::Loading { .. } if !mutant!(AnswersBeforeLoaded) => {
                 Err(ErrorCode::CoordinatorLoadInProgress)
             }

@@ -2,7 +2,7 @@
 
 use chronik_controller::MetadataDelta;
 use chronik_coordinator::Coordinator;
-use chronik_model::usage::{StateKind, StateUsage};
+use chronik_model::usage::{Full, StateUsage};
 use chronik_model::{Mono, Now};
 use chronik_status::StoppedCoordinator;
 use chronik_storage::LogSlot;
@@ -60,7 +60,7 @@ impl Coordinators {
         each_kind!(self, |host| found.extend(host.stopped(replicas)));
     }
 
-    pub(crate) fn refuse_more_of(&mut self, full: &[StateKind]) {
+    pub(crate) fn refuse_more_of(&mut self, full: &[Full]) {
         each_kind!(self, |host| full.clone_into(&mut host.full));
     }
 

@@ -31,6 +31,14 @@ struct Appended {
     append_time_ms: i64,
 }
 
+/// Who has made a batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Client,
+    /// A team at its limit still gets dead letters: its share groups could not go on otherwise.
+    Node,
+}
+
 impl Replicas {
     /// Begins a new list of requests. Only replies of the same list are merged into one: an older one would otherwise
     /// wait for newer records, which may miss its commit.
@@ -45,7 +53,7 @@ impl Replicas {
     /// Appends a client's batch. [`Shard::step`](crate::Shard::step) calls this for each Produce that it is given.
     #[inline]
     pub(crate) fn produce(&mut self, now: Now, part: &ProducePart, out: &mut ShardOutputs) {
-        let appended = match self.append(now, part) {
+        let appended = match self.append(now, part, Source::Client) {
             Ok(_) if part.acks == Acks::None => return,
             Ok(appended) => appended,
             Err(ErrorCode::OutOfOrderSequenceNumber) => return self.refuse_gap(now, part, out),
@@ -109,7 +117,7 @@ impl Replicas {
         out: &mut ShardOutputs,
     ) {
         self.store.end_run();
-        let appended = match self.append(now, part) {
+        let appended = match self.append(now, part, Source::Node) {
             Ok(appended) => appended,
             Err(error) => return out.answer(asker, PartitionAnswer::Failed(error)),
         };
@@ -127,7 +135,10 @@ impl Replicas {
     /// Refuses a batch whose sequence does not follow.
     #[cold]
     pub(crate) fn refuse_gap(&mut self, now: Now, part: &ProducePart, out: &mut ShardOutputs) {
-        let cause = self.cause_of_gap(now, part);
+        let cause = self.cause_of_gap(now, part).or_else(|| {
+            // The team's limit has made the gap, and is what the producer should hear of.
+            (!self.take_allowance(part.partition, 0)).then_some(ErrorCode::PolicyViolation)
+        });
         let error = cause.unwrap_or(ErrorCode::OutOfOrderSequenceNumber);
         self.refuse_batch(part, error, out);
     }
@@ -181,7 +192,12 @@ impl Replicas {
         (self.store.check_writable(slot)).map_err(|error| error_code::of_store(&error))
     }
 
-    fn append(&mut self, now: Now, part: &ProducePart) -> Result<Appended, ErrorCode> {
+    fn append(
+        &mut self,
+        now: Now,
+        part: &ProducePart,
+        source: Source,
+    ) -> Result<Appended, ErrorCode> {
         let slot = *self
             .slots
             .get(&part.partition)
@@ -209,7 +225,9 @@ impl Replicas {
             if may_be_omitted_retry(log, &sequenced, part) {
                 return Err(ErrorCode::InvalidTimestamp);
             }
-            if self.refuses_new_producers && log.producers.epoch(sequenced.producer_id).is_none() {
+            if self.refuses_new_producers(part.partition)
+                && log.producers.epoch(sequenced.producer_id).is_none()
+            {
                 return Err(ErrorCode::ThrottlingQuotaExceeded);
             }
             if (!self.setbacks.is_empty() || led.is_new(now.mono))
@@ -217,6 +235,9 @@ impl Replicas {
             {
                 return Err(error);
             }
+        }
+        if source == Source::Client && !self.take_allowance(part.partition, part.batch.len()) {
+            return Err(ErrorCode::PolicyViolation);
         }
         if self.held_log(slot).log_end < self.led(slot).gap_end {
             self.write_gap(slot)?;
@@ -249,6 +270,30 @@ impl Replicas {
             last_offset: placement.last_offset,
             append_time_ms: append_time_ms.unwrap_or(-1),
         })
+    }
+
+    #[inline]
+    fn refuses_new_producers(&self, partition: TopicPartition) -> bool {
+        self.full_of_producers.as_ref().is_some_and(|full| {
+            let topic = self.view().image.topic(partition.topic_id);
+            topic.is_some_and(|it| full.refuses(it.name.as_str()))
+        })
+    }
+
+    /// Takes so many `bytes` from the allowance of the topic's team, once for each replica. Returns `false` if nothing was left.
+    #[inline]
+    pub(crate) fn take_allowance(&mut self, partition: TopicPartition, bytes: usize) -> bool {
+        if !self.allowances.0.is_empty()
+            && let Some(view) = &self.view
+            && let Some(topic) = view.image.topic(partition.topic_id)
+            && let Some(state) = topic.partition(partition.partition)
+            && let Some(left) = self.allowances.of(topic.name.as_str())
+        {
+            let before = left.bytes;
+            left.bytes = before.saturating_sub((bytes * state.target().len()) as u64);
+            return before > 0;
+        }
+        true
     }
 
     /// A retriable error, if the producer may be about to repeat the batch before this one.

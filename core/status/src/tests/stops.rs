@@ -44,6 +44,7 @@ const CLUSTER: &[Row<World>] = &[
     (|it| it.node(3).shards.former_logs.push("topics/t-0.1".into()), Warning, "replicas", "in sync: topics/t-0.1", "cluster elect"),
     (|it| it.node(3).shards.stopped_coordinators.push(StoppedCoordinator::default()), Problem, "replicas", "answers nobody", "skip.until.ms=0"),
     (|it| it.node(3).starved_seconds = Some(11), Problem, "memory", "waited for memory", "chronik.memory.bytes"),
+    (|it| it.layout.teams.push(full_team()), Warning, "teams", "5 of 5 partitions", "raise its limit"),
     (|it| it.node(3).state.push(full_state()), Problem, "memory", "5 groups", "chronik.memory.state.bytes"),
     (|it| it.node(3).shards.uncleanable_logs = 2, Warning, "compaction", "stopped compacting 2", "restart"),
     (|it| it.node(3).shards.discarded_records = 5, Warning, "queues", "dropped 5 records", "deadletterqueue"),
@@ -206,6 +207,16 @@ fn unclean() -> Election {
     }
 }
 
+fn full_team() -> TeamStatus {
+    TeamStatus {
+        partitions: TeamUse {
+            used: 5,
+            limit: Some(5),
+        },
+        ..TeamStatus::default()
+    }
+}
+
 fn full_state() -> StateReport {
     StateReport {
         kind: "groups".to_owned(),
@@ -214,6 +225,7 @@ fn full_state() -> StateReport {
         limit_bytes: Some(1 << 20),
         owner: None,
         owner_bytes: 0,
+        refused_owner: None,
     }
 }
 

@@ -59,6 +59,7 @@ pub(crate) const STATUS: Route = Route {
         may "elections": List(&Any), "The last 100 with their causes, newest first.";
         may "hanging_transactions": List(&Any), "Those that seem to hang, each with the command that aborts it.";
         may "mirrors": List(&Any), "Each mirror with the states of its partitions, its lag, and the age of its groups' offsets.";
+        may "teams": List(&Any), "Each team with its use and its limit of partitions, bytes, groups and connections.";
         may "ok": Flag, "The answer to a question.";
         may "blocked_by": List(&Any), "Why it is no.";
     }],

@@ -20,6 +20,7 @@ import { NodeSettings } from "./pages/settings";
 import { SubjectPage } from "./pages/subject";
 import { Subjects } from "./pages/subjects";
 import { Tables } from "./pages/tables";
+import { Teams } from "./pages/teams";
 import { TieredStorage } from "./pages/tiers";
 import { TopicPage } from "./pages/topic";
 import { Topics } from "./pages/topics";
@@ -42,6 +43,7 @@ const SECTIONS = [
   ["mirrors", "Mirrors", "M7 7h10v10H7zm6 0V3H3v10h4"],
   ["tiers", "Tiered storage", "M10 3l7 4-7 4-7-4zm-7 9l7 4 7-4"],
   ["tables", "Tables", "M3 4h14v12H3zm0 4h14M8 4v12"],
+  ["teams", "Teams", "M3 3h6v6H3zm8 0h6v6h-6zM3 11h6v6H3zm8 0h6v6h-6z"],
   ["access", "Access", "M4 9h12v8H4zm3 0V6a3 3 0 0 1 6 0v3"],
   ["history", "History", "M10 17a7 7 0 1 0 0-14 7 7 0 0 0 0 14zm0-11v4l3 2"],
 ] as const;
@@ -138,6 +140,7 @@ function Content({ path: [section, name, tab], status, findings }: { path: strin
   if (section === "nodes") return name ? <NodeSettings key={name} id={name} /> : <Nodes status={status} />;
   if (section === "mirrors") return <Mirrors status={status} />;
   if (section === "tiers") return <TieredStorage status={status} />;
+  if (section === "teams") return <Teams status={status} />;
   if (section === "tables") return <Tables status={status} />;
   if (section === "access") return name === "acls" ? <Acls /> : name === "quotas" ? <Quotas /> : <Users />;
   if (section === "history") return <History />;

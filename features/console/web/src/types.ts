@@ -90,6 +90,18 @@ export interface Transaction {
   partitions: string[];
 }
 
+export interface TeamUse {
+  used: number;
+  limit: number | null;
+}
+
+export interface TeamStatus extends Record<"partitions" | "bytes" | "groups" | "connections", TeamUse> {
+  name: string;
+  prefix: string;
+  users: string[];
+  outside_bounds: string[];
+}
+
 export interface Status {
   cluster_id: string | null;
   answered_by: number;
@@ -106,6 +118,7 @@ export interface Status {
     blocked_by: Verdict["blocked_by"];
   }[];
   mirrors?: MirrorStatus[];
+  teams?: TeamStatus[];
   hanging_transactions: { topic: string; partition: number; since_ms: number; abort: string }[];
   elections: {
     at_ms: number;

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use chronik_model::{Mono, Now};
+use chronik_model::{Mono, Now, Principal};
 use chronik_node::{Client, ClusterView, ConnectionId, FrontendInput};
 use chronik_ports::tls::Channel;
 use chronik_runtime::log;
@@ -14,7 +14,7 @@ use mio::{Interest, Token};
 use super::EventLoop;
 use super::connection::Connection;
 use super::encrypted::Encrypted;
-use crate::connection_limits::Accepted;
+use crate::connection_limits::{Accepted, Refusal, UserLimits};
 use crate::hub::LoopMessage;
 
 /// How long to wait for files, or whatever else was missing to accept a connection.
@@ -55,8 +55,8 @@ impl EventLoop {
             };
             let pass = match entered {
                 Ok(pass) => pass,
-                Err(reason) => {
-                    self.log_close(Some(client.host.to_string()), format!("refused: {reason}"));
+                Err(refusal) => {
+                    self.note_refusal(&client.host, &refusal);
                     continue;
                 }
             };
@@ -109,7 +109,7 @@ impl EventLoop {
                     None,
                 )
             }
-            Err(reason) => self.log_close(Some(client.host.into()), format!("refused: {reason}")),
+            Err(refusal) => self.note_refusal(&client.host, &refusal),
         }
     }
 
@@ -157,8 +157,12 @@ impl EventLoop {
         if let Some(before_login) = self.frontend.max_bytes_before_login(&client) {
             connection.allow_frames(most.min(before_login), true);
         }
+        let is_known = !connection.is_stranger;
         if let Some(place) = self.connections.get_mut(index as usize) {
             *place = Some(connection);
+        }
+        if is_known {
+            self.identify(id, &client.host, &client.principal, client.groups.names());
         }
         self.counters.connection_opened(client.listener);
         self.step(now, FrontendInput::Connected(id, client));
@@ -168,6 +172,45 @@ impl EventLoop {
         }
         self.unread.push_back(id);
         Some(id)
+    }
+
+    /// Holds a connection to the limits of its user, who has just become known. One that is refused is not read any more.
+    pub(super) fn identify(
+        &mut self,
+        id: ConnectionId,
+        host: &str,
+        user: &Principal,
+        groups: &[Box<str>],
+    ) {
+        let Some(view) = self.hub.view().filter(|_| !user.is_of_node()) else {
+            return;
+        };
+        let network = self.config.room.applied_to(view.broker.network);
+        let all = network.max_connections.min(self.config.max_connections);
+        let is_super_user = (view.authorizer.as_ref()).is_some_and(|it| it.is_super_user(user));
+        let limits = (!is_super_user).then_some(UserLimits {
+            own: network.max_connections_per_user,
+            all: (*user != Principal::ANONYMOUS).then_some(all),
+        });
+        let Some(connection) = self.connection(id) else {
+            return;
+        };
+        if let Err(refusal) =
+            (connection.pass).identify(&user.name, groups, view.image.teams(), limits)
+        {
+            connection.closing = true;
+            self.dirty.push(id.index);
+            self.note_refusal(host, &refusal);
+        }
+    }
+
+    /// One warning for each limit and user, however many connections are refused.
+    fn note_refusal(&self, client: &str, refusal: &Refusal) {
+        self.hub.connections.count_refusal(refusal);
+        let (user, reason) = (refusal.user.as_str(), refusal.why.as_str());
+        if let Some(suppressed) = self.hub.admit_trouble(format!("{} {user}", refusal.limit)) {
+            log!(WARN, client, user, reason, suppressed, "connection refused");
+        }
     }
 
     /// Closes a connection, whatever it still had to say.

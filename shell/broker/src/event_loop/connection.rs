@@ -68,7 +68,7 @@ pub(super) struct Connection {
     /// Memory of its small replies, once the socket takes no more.
     small_reservation: Option<Reservation>,
     /// Counts it until it is gone.
-    _pass: Pass,
+    pub(super) pass: Pass,
 }
 
 /// What one read brought.
@@ -122,7 +122,7 @@ impl Connection {
             reader: FrameReader::new(FrameLimits { max_frame_bytes }),
             output: Output::default(),
             small_reservation: None,
-            _pass: pass,
+            pass,
         }
     }
 

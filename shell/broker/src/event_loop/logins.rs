@@ -43,6 +43,9 @@ impl EventLoop {
         if let (Ok(_), Some(connection)) = (&report.outcome, self.connection(id)) {
             connection.allow_frames(most, false);
         }
+        if let Ok(user) = &report.outcome {
+            self.identify(id, &client.host, user, report.groups.names());
+        }
         if let Err(LoginFailure::Refused(Refusal::Jwt(
             JwtError::UnknownKey | JwtError::Signature,
         ))) = report.outcome

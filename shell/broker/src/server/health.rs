@@ -100,6 +100,7 @@ pub(super) fn store_sampler(
             memory_by_kind,
             state,
             search: IndexSample::default(),
+            refused_connections: hub.connections.refusals(),
             throttled: hub.connections.quotas().throttled(hub.clock.mono()),
             clients: hub.clients.sample(hub.clock.mono()),
             users: hub.clients.users(),

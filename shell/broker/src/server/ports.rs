@@ -79,7 +79,9 @@ pub(super) fn register_services(
     });
     let ports = (program.ports)(&node, config);
     let services = ports.iter().flat_map(|it| it.services.clone());
-    hub.services.register(services.chain([lags]).collect());
+    let teams: Arc<dyn Service> = Arc::new(super::teams::TeamService::new(hub));
+    hub.services
+        .register(services.chain([lags, teams]).collect());
     ports
 }
 

@@ -156,7 +156,7 @@ impl StateCounter {
 
 /// A lock is not fair: a thread that takes it again at once comes before those that have waited.
 /// So this sleeps if it has been a while `since` it did.
-fn let_others_lock(since: &mut Instant) {
+pub(super) fn let_others_lock(since: &mut Instant) {
     const TURN: Duration = Duration::from_micros(200);
     if since.elapsed() >= TURN {
         thread::sleep(TURN / 2);

@@ -13,6 +13,16 @@ pub(super) const CONNECTIONS: &[Family] = &[
         "Connections accepted",
         |s| s.sum(|one| &one.connections_opened),
     ),
+    counters(
+        "chronik_connections_refused_total",
+        "Connections closed at a limit, by its key or team, and by the user who is at it or has the most; for 100 such pairs",
+        &["limit", "user"],
+        |s, out| {
+            for ((limit, user), count) in &s.store.refused_connections {
+                out.put(&[(*limit).into(), user.as_str().into()], *count);
+            }
+        },
+    ),
     counter(
         "chronik_rest_requests_total",
         "Requests on the REST port",

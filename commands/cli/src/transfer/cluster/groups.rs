@@ -173,7 +173,7 @@ impl Cluster {
                 let codes = call_coordinator(&mut it.client, group, &call, |_| Vec::new())?;
                 codes.iter().try_for_each(|code| check(*code, None, what))
             }).map_err(|error| match error.code() == Some(ErrorCode::PolicyViolation) {
-                true => error.advising(". The nodes have no memory for more groups: raise chronik.memory.state.bytes"),
+                true => error.advising(". The nodes have no memory for more groups, or its team is at its limit: raise chronik.memory.state.bytes, or that limit"),
                 false => error,
             })?;
         }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use chronik_admin::{AT_ONCE, own_topics};
+use chronik_admin::{AT_ONCE, own_topics, teams};
 use chronik_client::calls::{self, ConfigResource};
 use chronik_client::{ClientError, ClientResult, IfMissing, OrRefused, Target};
 use chronik_model::TopicName;
+use chronik_model::config::Teams;
 
 use super::Cluster;
 use crate::transfer::state::Settings;
@@ -17,6 +18,8 @@ pub enum Owner<'a> {
     Topic(&'a TopicName),
     /// A group of any type.
     Group(&'a str),
+    /// A team.
+    Team(&'a str),
     /// The defaults of all brokers.
     AllBrokers,
 }
@@ -26,6 +29,7 @@ impl Owner<'_> {
         match self {
             Self::Topic(name) => ConfigResource::Topic(name.clone()),
             Self::Group(name) => ConfigResource::Group(name.to_owned()),
+            Self::Team(name) => ConfigResource::Team(name.to_owned()),
             Self::AllBrokers => ConfigResource::BrokerDefault,
         }
     }
@@ -33,7 +37,7 @@ impl Owner<'_> {
     fn name(&self) -> &str {
         match self {
             Self::Topic(name) => name.as_str(),
-            Self::Group(name) => name,
+            Self::Group(name) | Self::Team(name) => name,
             Self::AllBrokers => "",
         }
     }
@@ -42,6 +46,7 @@ impl Owner<'_> {
         match self {
             Self::Topic(name) => format!("topic {name}"),
             Self::Group(name) => format!("group {name}"),
+            Self::Team(name) => format!("team {name}"),
             Self::AllBrokers => "the cluster".to_owned(),
         }
     }
@@ -110,6 +115,11 @@ impl Cluster {
             Err(ClientError::Unsupported { .. }) => Ok(None),
             answer => Ok(answer?.ok()),
         }
+    }
+
+    /// All teams.
+    pub fn teams(&mut self) -> ClientResult<Teams> {
+        self.with_retries(None, |it| teams::all(&mut it.client))
     }
 
     /// The topic of the schema registry. It has the usual name if no broker tells another.

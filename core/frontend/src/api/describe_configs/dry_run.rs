@@ -108,7 +108,9 @@ pub(super) fn start(context: &Context<'_>, resource: &ConfigResource, values: &V
     let topics: Vec<&Arc<TopicImage>> = match resource {
         ConfigResource::Topic(name) => Vec::from_iter(image.topic_by_name(name)),
         ConfigResource::Broker(_) => image.topics().collect(),
-        ConfigResource::Group(_) | ConfigResource::Subscription(_) => Vec::new(),
+        ConfigResource::Group(_) | ConfigResource::Subscription(_) | ConfigResource::Team(_) => {
+            Vec::new()
+        }
     };
     // Another leader has other values of its own, so the change may concern it although it does not concern this one.
     let is_shared = !matches!(resource, ConfigResource::Broker(Some(_)));
@@ -128,13 +130,14 @@ pub(super) fn start(context: &Context<'_>, resource: &ConfigResource, values: &V
 }
 
 impl<'a> Proposal<'a> {
-    /// `None` for a topic that does not exist.
+    /// `None` for a topic that does not exist, and for a team.
     fn new(view: &'a ClusterView, resource: &'a ConfigResource, values: &Values) -> Option<Self> {
         let current = match resource {
             ConfigResource::Topic(name) => Some(&view.image.topic_by_name(name)?.configs),
             ConfigResource::Broker(node_id) => view.image.broker_configs(*node_id),
             ConfigResource::Group(group_id) => view.image.group_configs(group_id),
             ConfigResource::Subscription(name) => view.image.subscription(name),
+            ConfigResource::Team(_) => return None,
         };
         let current = current.unwrap_or(NONE);
         Some(Self {
@@ -162,7 +165,8 @@ impl<'a> Proposal<'a> {
             ConfigResource::Broker(None) => layers.dynamic_default = &self.altered,
             ConfigResource::Topic(_)
             | ConfigResource::Group(_)
-            | ConfigResource::Subscription(_) => {}
+            | ConfigResource::Subscription(_)
+            | ConfigResource::Team(_) => {}
         }
         layers
     }
@@ -174,6 +178,7 @@ impl<'a> Proposal<'a> {
             ConfigResource::Topic(_) => describe_topic(overrides, &layers),
             ConfigResource::Group(_) => describe_group(overrides, &layers),
             ConfigResource::Subscription(_) => describe_subscription(overrides),
+            ConfigResource::Team(_) => Vec::new(),
             ConfigResource::Broker(Some(_)) => describe_broker(&Layers {
                 dynamic_broker: overrides,
                 ..layers
@@ -211,7 +216,8 @@ impl<'a> Proposal<'a> {
             ConfigResource::Broker(_) => &topic.configs,
             ConfigResource::Topic(_)
             | ConfigResource::Group(_)
-            | ConfigResource::Subscription(_) => return None,
+            | ConfigResource::Subscription(_)
+            | ConfigResource::Team(_) => return None,
         };
         Some(topic_settings(topic, overrides, &self.layers()))
     }

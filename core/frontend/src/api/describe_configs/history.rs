@@ -13,9 +13,9 @@ pub(super) fn of(context: &Context<'_>) -> Answer {
         let resource = match &changed.resource {
             ConfigResource::Topic(name) => authorizer::Resource::topic(name),
             ConfigResource::Group(group_id) => authorizer::Resource::group(group_id),
-            ConfigResource::Broker(_) | ConfigResource::Subscription(_) => {
-                authorizer::Resource::CLUSTER
-            }
+            ConfigResource::Broker(_)
+            | ConfigResource::Subscription(_)
+            | ConfigResource::Team(_) => authorizer::Resource::CLUSTER,
         };
         context.has(DescribeConfigs, resource)
     };
@@ -33,6 +33,7 @@ fn change(changed: ChangedKey) -> Change {
             ConfigResource::Broker(node) => Resource::Broker(node.map(|node| node.0)),
             ConfigResource::Group(group_id) => Resource::Group(group_id),
             ConfigResource::Subscription(name) => Resource::Subscription(name),
+            ConfigResource::Team(name) => Resource::Team(name),
         },
         key: changed.key,
         values: changed.values,

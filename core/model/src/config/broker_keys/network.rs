@@ -20,6 +20,8 @@ config_keys! { NETWORK:
         "Milliseconds without a heartbeat after which the controller considers a broker dead.";
     "chronik.forwarding.listeners" List [""] ANY, ReadOnly Honoured
         "Listeners whose clients reach this node only; it forwards their requests to leaders and coordinators.";
+    "chronik.max.connections.per.user" Int ["2147483647"] at_least(0), ClusterWide Honoured(NewConnections)
+        "Maximum number of open connections of one user. Super users have no such limit.";
     "chronik.memory.bytes" Long ["100663296"] at_least(33554432), ClusterWide Honoured
         "Memory budget of the process in bytes, shared by caches, buffers and indexes. A request that is larger than its share is served alone, and needs up to twice its size on top.";
     "connection.failed.authentication.delay.ms" Int ["100"] at_least(0), ReadOnly Honoured

@@ -36,6 +36,17 @@ pub struct ShareStatus {
 }
 
 impl Shard {
+    /// How many groups have an id with this prefix.
+    #[must_use]
+    pub fn groups_with_prefix(&self, prefix: &str) -> u64 {
+        let hosted = self.coordinators.groups.hosted.values();
+        let ids = hosted.flat_map(|it| {
+            let ids = it.machine.group_ids_from(prefix);
+            ids.take_while(|id| id.starts_with(prefix))
+        });
+        ids.count() as u64
+    }
+
     /// The next groups of the coordinators that answer: about as many as have `most` offsets and
     /// members together, and at least one. None are left when nothing comes. Groups that come and go
     /// between two calls may be missed.

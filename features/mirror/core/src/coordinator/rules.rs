@@ -1,7 +1,8 @@
-//! ACLs and quotas follow the source. A mirror changes and removes only those that it has created.
+//! ACLs, quotas and teams follow the source. A mirror changes and removes only those that it has created.
 
 mod acls;
 mod quotas;
+mod teams;
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -42,6 +43,7 @@ pub(super) async fn follow(mirror: &MirrorCoordinator) -> Attempt<Vec<String>> {
     let mut notes = acls::follow(mirror).await?;
     if document.rules == Rules::All {
         notes.extend(quotas::follow(mirror).await?);
+        notes.extend(teams::follow(mirror).await?);
     }
     Ok(notes)
 }

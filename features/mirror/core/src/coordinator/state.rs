@@ -26,6 +26,9 @@ pub struct State {
     /// Digests of the ACLs and quotas that this mirror has created, and so may remove.
     pub(super) acls: BTreeSet<u64>,
     pub(super) quotas: BTreeSet<u64>,
+    /// The same for the names of teams.
+    #[serde(skip_serializing_if = "is_default")]
+    pub(super) teams: BTreeSet<u64>,
     /// By topic. A fence is here before it is at the source, and until it is lifted there.
     pub(super) fences: Fences,
     /// The fences that are to be gone. A late request may set one again, so they are looked for until `lifted_until_ms`.

@@ -1,0 +1,203 @@
+//! The section `teams`: its entries as the settings of teams and back, and the changes that they need.
+//!
+//! An entry replaces all settings of its team. The ACLs that it stands for are planned with the others.
+
+use std::collections::BTreeMap;
+
+use chronik_client::calls::ConfigEdits;
+use chronik_client::{ClientResult, parse_rate};
+use chronik_model::config::{Team, TeamLimit, Teams};
+use chronik_model::{IntoBTree, TopicName};
+use serde_json::{Value, json};
+
+use super::change::Change;
+use super::current::Current;
+use super::mistakes::Mistakes;
+use super::settings::for_brokers;
+use super::wanted::Wanted;
+use super::yaml::{Location, Node};
+
+/// A team of the files.
+#[derive(Debug)]
+pub(super) struct WantedTeam {
+    pub(super) at: Location,
+    pub(super) team: Team,
+}
+
+/// Reads one entry. A setting with a mistake is left out.
+pub(super) fn read(item: &Node, mistakes: &mut Mistakes) -> ClientResult<WantedTeam> {
+    let keys = ["name", Team::PREFIX, Team::USERS, "limits", "bounds"];
+    let [name, prefix, users, limits, bounds] = item.fields(keys, mistakes)?;
+    limits.check_keys(&TeamLimit::ALL.map(TeamLimit::name), mistakes)?;
+    let mut settings = vec![(Team::PREFIX.to_owned(), &prefix, prefix.text()?.to_owned())];
+    if !users.items().is_empty() {
+        let principals = users.items().iter().map(|it| it.required(principal));
+        let mut principals = principals.collect::<ClientResult<Vec<_>>>()?;
+        principals.sort_unstable();
+        principals.dedup();
+        settings.push((Team::USERS.to_owned(), &users, principals.join(";")));
+    }
+    for entry in limits.entries()? {
+        let value = number(&entry.key, entry.in_digits().text()?);
+        let is_known = TeamLimit::ALL.iter().any(|it| it.name() == &*entry.key);
+        settings.extend(is_known.then(|| ([Team::LIMITS, &entry.key].concat(), entry, value)));
+    }
+    for entry in bounds.entries()? {
+        let value = |it: &Node| Ok(bound(&entry.key, it.text()?));
+        let values = entry.items().iter().map(value);
+        let value = values.collect::<ClientResult<Vec<_>>>()?.join(",");
+        settings.push(([Team::BOUNDS, &entry.key].concat(), entry, value));
+    }
+    let settings = settings.into_iter().filter_map(|(key, node, value)| {
+        let checked = Team::check_setting(&key, &value).map_err(|why| node.at.error(why));
+        mistakes.note(checked).map(|()| (key, value))
+    });
+    let team = Team {
+        settings: settings.into_btree(),
+        name: name.text()?.to_owned(),
+    };
+    Ok(WantedTeam { at: name.at, team })
+}
+
+/// The fields of its entry.
+pub(super) fn fields(team: &Team) -> [(&'static str, Value); 5] {
+    let users = Vec::from_iter(team.users().map(|it| {
+        let name = it.strip_prefix("User:");
+        name.filter(|name| !name.contains(':')).unwrap_or(it)
+    }));
+    let section = |start| {
+        let all: BTreeMap<_, _> = team.section(start).into_btree();
+        json!((!all.is_empty()).then_some(all))
+    };
+    [
+        ("name", json!(team.name)),
+        (Team::PREFIX, json!(team.prefix())),
+        (Team::USERS, json!((!users.is_empty()).then_some(users))),
+        ("limits", section(Team::LIMITS)),
+        ("bounds", section(Team::BOUNDS)),
+    ]
+}
+
+/// Adds the changes of teams, and returns the teams as they will be.
+///
+/// Limits and bounds change before the topics. Users and prefix change after the ACLs: only the old ones tell which ACLs have
+/// to go, also to the next run if this one is stopped.
+pub(super) fn plan(
+    wanted: &Wanted,
+    current: &Current,
+    deletes_unlisted: bool,
+    changes: &mut Vec<Change>,
+    mistakes: &mut Mistakes,
+) -> Teams {
+    let mut teams = current.teams.clone();
+    for WantedTeam { at, team } in wanted.teams.values() {
+        let old = current.teams.get(&team.name);
+        let (last, first): (ConfigEdits, ConfigEdits) = (edits(old, &team.settings).into_iter())
+            .partition(|it| old.is_some() && [Team::PREFIX, Team::USERS].contains(&&*it.0));
+        // A prefix with a mistake has been named.
+        let put = (!team.prefix().is_empty()).then(|| teams.put(team.clone()));
+        if put.is_some_and(|it| mistakes.note(it.map_err(|why| at.error(why))).is_some()) {
+            let name = || team.name.clone();
+            changes.extend((!first.is_empty()).then(|| Change::ConfigureTeam(name(), first)));
+            changes.extend((!last.is_empty()).then(|| Change::FinishTeam(name(), last)));
+        }
+    }
+    let is_unlisted = |it: &&Team| deletes_unlisted && !wanted.teams.contains_key(&it.name);
+    for old in current.teams.iter().filter(is_unlisted) {
+        let edits = edits(Some(old), &BTreeMap::new());
+        (edits.iter()).for_each(|(key, _)| teams.set(&old.name, key, None));
+        changes.push(Change::FinishTeam(old.name.clone(), edits));
+    }
+    teams
+}
+
+/// The team of a topic, if the files change it. Brokers would validate the topic against the team that they have now.
+pub(super) fn changing<'a>(
+    wanted: &'a Wanted,
+    current: &Current,
+    topic: &TopicName,
+) -> Option<&'a Team> {
+    let mut teams = wanted.teams.values().map(|it| &it.team);
+    let team =
+        teams.find(|it| !it.prefix().is_empty() && topic.as_str().starts_with(it.prefix()))?;
+    (current.teams.get(&team.name) != Some(team)).then_some(team)
+}
+
+/// Holds the changes of topics to the teams that are [`changing`], as far as the files tell their values.
+pub(super) fn check_topics(
+    wanted: &Wanted,
+    current: &Current,
+    changes: &[Change],
+    mistakes: &mut Mistakes,
+) {
+    let mut used = BTreeMap::new();
+    for change in changes {
+        let Some((name, team)) =
+            (change.topic()).and_then(|it| Some((it, changing(wanted, current, it)?)))
+        else {
+            continue;
+        };
+        let (mut values, mut more) = (BTreeMap::new(), 0);
+        if let Change::CreateTopic(_, new) = change {
+            values.extend(new.config.iter().map(|it| (&*it.key, it.value.clone())));
+            values.extend(new.replicas.map(|it| ("replicas", it.to_string())));
+            values.extend(new.partitions.map(|it| ("partitions", it.to_string())));
+            more = change.partitions().into();
+        } else if let Change::AddPartitions(_, total) = change {
+            values.insert("partitions", total.to_string());
+            more = u64::from(change.partitions()) - current.topics[name].partitions as u64;
+        } else if let Change::Configure(_, edits) = change {
+            values.extend(edits.iter().filter_map(|it| Some((&*it.0, it.1.clone()?))));
+        }
+        let used = used.entry(&team.name).or_insert_with(|| {
+            let own = current
+                .topics
+                .iter()
+                .filter(|it| it.0.as_str().starts_with(team.prefix()));
+            own.map(|it| it.1.partitions as u64).sum::<u64>()
+        });
+        let checked = team.check_partitions(*used, more);
+        let checked = checked.and_then(|()| team.check_bounds(|key| values.get(key).cloned()));
+        let checked = checked.map_err(|why| wanted.topics[name].at.error(why));
+        *used += mistakes.note(checked).map_or(0, |()| more);
+    }
+}
+
+/// What turns the settings of `old` into `new`.
+fn edits(old: Option<&Team>, new: &BTreeMap<String, String>) -> ConfigEdits {
+    let before = |key: &String| old?.settings.get(key);
+    let removed = old.iter().flat_map(|it| it.settings.keys());
+    let removed = removed
+        .filter(|it| !new.contains_key(*it))
+        .map(|it| (it.clone(), None));
+    let set = new
+        .iter()
+        .filter(|(key, value)| before(key) != Some(*value));
+    set.map(|(key, value)| (key.clone(), Some(value.clone())))
+        .chain(removed)
+        .collect()
+}
+
+/// A name without a type is that of a user.
+fn principal(text: &str) -> Result<String, &'static str> {
+    match text {
+        _ if text.contains(';') => Err("a list has one user in each item, without a ;"),
+        _ if text.contains(':') => Ok(text.to_owned()),
+        _ => Ok(format!("User:{text}")),
+    }
+}
+
+/// A range or a value, with the units that its key takes.
+fn bound(key: &str, text: &str) -> String {
+    let value = |text: &str| number(key, &for_brokers(key, text.trim().to_owned()));
+    match text.split_once(Team::RANGE) {
+        Some((least, most)) => [value(least), value(most)].join(Team::RANGE),
+        None => value(text),
+    }
+}
+
+/// Bytes may end in K, M, G or T.
+fn number(key: &str, text: &str) -> String {
+    let bytes = parse_rate(text).ok().filter(|_| key.ends_with("bytes"));
+    bytes.map_or_else(|| text.to_owned(), |it| it.to_string())
+}

@@ -1,0 +1,1 @@
+"""Teams, and the limits that keep one user from stopping the others."""
