@@ -22,8 +22,11 @@ use super::threshold::BulkThreshold;
 pub const MAX_UNDERWAY: usize = 4;
 /// The time of a larger write says more about its size than about the disk.
 pub const SMALL_COMMIT_BYTES: u64 = 256 << 10;
-/// A disk is slow when its small writes take longer than the first time, and until they take less than the second.
+/// A disk is slow when its small writes take longer than the first time, and until one takes less than the second.
 const SLOW: (Duration, Duration) = (Duration::from_micros(800), Duration::from_micros(600));
+/// A write that takes less than that proves the disk quick for so many more. On a machine that is short of CPU most writes
+/// look slow, and overlap would take still more of it.
+const QUICK_WRITES: u32 = 32;
 /// Commits begin at least this far apart. Cloud disks limit the writes per second, usually to 3,000.
 const LEAST_SPACING: Duration = Duration::from_micros(500);
 /// A disk works off a queue if so many more of the overlapping writes were late than on time.
@@ -55,6 +58,8 @@ struct Pace {
     /// What a write takes by itself. It falls quickly and rises slowly, so a busy machine does not look like a slow disk.
     alone: Duration,
     is_slow: bool,
+    /// What is left of [`QUICK_WRITES`].
+    quick_writes: u32,
     strikes: u32,
     /// No commits overlap before this time.
     single_until: Mono,
@@ -146,7 +151,12 @@ impl Pace {
         }
         // Overlapping writes are compared with that time, so it has to be learnt first.
         let is_learnt = took <= self.alone * 5 / 4;
-        self.is_slow = self.alone > SLOW.1 && (self.is_slow || (is_learnt && self.alone > SLOW.0));
+        self.quick_writes = match took <= SLOW.1 {
+            true => QUICK_WRITES,
+            false => self.quick_writes.saturating_sub(1),
+        };
+        self.is_slow =
+            self.quick_writes == 0 && (self.is_slow || (is_learnt && self.alone > SLOW.0));
         if is_alone {
             return;
         }
