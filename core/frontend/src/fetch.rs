@@ -95,13 +95,12 @@ impl FetchSlot {
         if let Some(changes) = &self.changes {
             return changes.keys().copied().collect();
         }
-        let owned = self.wanted.iter().filter_map(|wanted| wanted.partition);
-        let mut shards: Vec<ShardId> = owned
-            .map(|partition| ShardId::of(partition, self.shard_count))
-            .collect();
-        shards.sort_unstable();
-        shards.dedup();
+        let owners = self.wanted.iter().filter_map(|wanted| wanted.partition);
+        let owners = owners.map(|partition| ShardId::of(partition, self.shard_count));
+        let shards = (0..self.shard_count).map(ShardId);
         shards
+            .filter(|shard| owners.clone().any(|it| it == *shard))
+            .collect()
     }
 
     /// When it is answered with what there is; `None` before it begins.
@@ -480,7 +479,8 @@ impl Frontend {
         id: ConnectionId,
         mut slot: FetchSlot,
     ) -> Result<ReplyPieces, HandlerError> {
-        let mut kept: Vec<(Wanted, FetchedPart)> = Vec::new();
+        let with_records = slot.found.iter().flatten().filter(|it| it.bytes > 0);
+        let mut kept: Vec<(Wanted, FetchedPart)> = Vec::with_capacity(with_records.count());
         let found = slot.found.drain(..);
         let mut session = slot.session.as_ref().map(SharedSession::lock);
         for (wanted, found) in slot.wanted.drain(..).zip(found) {

@@ -298,7 +298,11 @@ impl ShardRequest {
     #[must_use]
     #[inline]
     pub const fn is_gathered(&self) -> bool {
-        self.is_of_produce() || matches!(self, Self::Report(..))
+        self.is_of_produce()
+            || matches!(
+                self,
+                Self::Report(..) | Self::CancelFetch(_) | Self::Count(_)
+            )
     }
 }
 

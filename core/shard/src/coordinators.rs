@@ -13,6 +13,7 @@
 mod append;
 mod groups;
 mod host;
+mod hosted_map;
 mod kinds;
 mod load;
 mod share_state;
@@ -34,6 +35,7 @@ use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicPar
 use chronik_share::state::StateCoordinator;
 use chronik_storage::LogSlot;
 
+use self::hosted_map::HostedMap;
 use super::replicas::Replicas;
 use super::state_calls::StateCalls;
 use super::transactions::Deliveries;
@@ -148,7 +150,7 @@ trait Kind: Coordinator<Response: Into<PartitionAnswer>> + Sized {
 /// The coordinators of one kind on one shard.
 #[derive(Debug)]
 struct Host<C: Kind> {
-    hosted: BTreeMap<LogSlot, Hosted<C>>,
+    hosted: HostedMap<C>,
     /// Who asked and was not answered yet, by the number that the coordinator knows.
     waiters: BTreeMap<Waiter, Asked>,
     next_waiter: u64,
@@ -198,7 +200,7 @@ struct Asked {
 impl<C: Kind> Default for Host<C> {
     fn default() -> Self {
         Self {
-            hosted: BTreeMap::new(),
+            hosted: HostedMap::new(),
             waiters: BTreeMap::new(),
             next_waiter: 0,
             started: 0,
@@ -211,16 +213,6 @@ impl<C: Kind> Default for Host<C> {
 impl<C: Kind> Host<C> {
     const fn topic(&self) -> &'static str {
         C::TOPIC
-    }
-
-    /// When one of them wants a tick.
-    #[inline]
-    fn deadline(&self) -> Option<Mono> {
-        if self.hosted.is_empty() {
-            return None;
-        }
-        let deadlines = |hosted: &Hosted<C>| hosted.deadline().into_iter().chain(hosted.expire_at);
-        self.hosted.values().flat_map(deadlines).min()
     }
 
     fn get_mut(&mut self, slot: LogSlot) -> &mut Hosted<C> {

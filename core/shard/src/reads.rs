@@ -3,6 +3,7 @@
 mod bucket;
 
 use std::collections::BTreeMap;
+use std::collections::hash_map::Entry;
 
 use chronik_memory::Kind;
 use chronik_messages::{
@@ -18,6 +19,7 @@ use chronik_storage::request::FileRange;
 use chronik_storage::select::Selected;
 use chronik_storage::store::{ReadOutcome, ReadRequest};
 use rustc_hash::{FxHashMap, FxHashSet};
+use smallvec::SmallVec;
 
 pub(crate) use self::bucket::client_of;
 use self::bucket::{BucketRead, Wishes};
@@ -129,7 +131,7 @@ impl Reads {
             },
             budget: fetch.max_bytes,
             found_any: !fetch.at_least_one,
-            watched: Vec::new(),
+            watched: Vec::with_capacity(fetch.parts.len()),
             wishes: None,
         }
     }
@@ -237,7 +239,10 @@ impl Reads {
                 false => &mut self.watches,
             };
             watches.cancel(fetch.ticket);
-            watches.watch(fetch.ticket, round.watched);
+            let bytes: usize = found.parts.iter().map(|it| it.bytes).sum();
+            if bytes < fetch.enough_bytes {
+                watches.watch(fetch.ticket, round.watched);
+            }
         }
         self.answer_or_wait(self.rounds, found, out);
     }
@@ -466,10 +471,13 @@ impl ColdRead {
     }
 }
 
+/// Most partitions are watched by few fetches.
+type Tickets = SmallVec<Ticket, 2>;
+
 /// Fetches that wait for partitions to advance.
 #[derive(Debug, Default)]
 struct Watches {
-    by_partition: FxHashMap<TopicPartition, Vec<Ticket>>,
+    by_partition: FxHashMap<TopicPartition, Tickets>,
     partitions: BTreeMap<Ticket, Vec<TopicPartition>>,
 }
 
@@ -495,17 +503,17 @@ impl Watches {
             return;
         };
         for partition in partitions {
-            if let Some(waiting) = self.by_partition.get_mut(&partition) {
-                waiting.retain(|other| *other != ticket);
-                if waiting.is_empty() {
-                    self.by_partition.remove(&partition);
+            if let Entry::Occupied(mut waiting) = self.by_partition.entry(partition) {
+                waiting.get_mut().retain(|other| *other != ticket);
+                if waiting.get().is_empty() {
+                    waiting.remove();
                 }
             }
         }
     }
 
     /// Takes the fetches that watch a partition.
-    fn fire(&mut self, partition: TopicPartition) -> Vec<Ticket> {
+    fn fire(&mut self, partition: TopicPartition) -> Tickets {
         let fired = self.by_partition.remove(&partition).unwrap_or_default();
         for ticket in &fired {
             self.cancel(*ticket);

@@ -124,6 +124,7 @@ pub(crate) const fn fetch(ticket: Ticket, parts: Vec<FetchPart>) -> FetchParts {
         parts,
         max_bytes: 1,
         watch: false,
+        enough_bytes: usize::MAX,
         rack: None,
         is_committed: false,
         omits_empty_batches: false,

@@ -458,7 +458,7 @@ impl EventLoop {
             }
             FrontendOutput::Resume(id) => self.unread.push_back(id),
             FrontendOutput::Shard(shard, request) if request.is_gathered() => {
-                // Batches and reports are gathered, so that their shard is locked once for all of them.
+                // Requests that nobody waits for within the turn are gathered, so that their shard is locked once for all of them.
                 if let Some(asks) = self.asks.get_mut(usize::from(shard.0)) {
                     asks.push(request);
                 }

@@ -7,8 +7,6 @@
 //!
 //! Each shard in turn gets what the ones before have left of the limit. A Fetch that stands in line holds no records.
 
-use std::collections::BTreeMap;
-
 use chronik_memory::{Line, Place, Reservation, Room};
 use chronik_messages::{
     FetchPart, FetchParts, FetchedPart, Reach, SessionChange, ShardId, ShardRequest, Ticket,
@@ -50,17 +48,21 @@ impl FetchSlot {
         if let Some(questions) = self.questions_of_session(ticket) {
             return questions;
         }
-        let mut by_shard: BTreeMap<ShardId, Vec<FetchPart>> = BTreeMap::new();
+        let share = self.wanted.len().div_ceil(self.shard_count.into());
+        let question = |shard| (ShardId(shard), Vec::with_capacity(share), None);
+        let mut questions: Vec<Question> = (0..self.shard_count).map(question).collect();
         for ((number, wanted), found) in (0..).zip(&self.wanted).zip(&mut self.found) {
             let Some(partition) = wanted.partition else {
                 *found = Some(FetchedPart::empty(number, wanted.error));
                 continue;
             };
             *found = None;
-            let parts = by_shard.entry(ShardId::of(partition, self.shard_count));
-            parts.or_default().push(part(number, partition, wanted));
+            let shard = ShardId::of(partition, self.shard_count);
+            let question = questions.get_mut(usize::from(shard.0));
+            let (_, parts, _) = question.expect("each shard has a question");
+            parts.push(part(number, partition, wanted));
         }
-        let mut questions = Vec::from_iter(by_shard.into_iter().map(|it| (it.0, it.1, None)));
+        questions.retain(|(_, parts, _)| !parts.is_empty());
         questions.sort_unstable_by_key(|(_, parts, _)| {
             let mut places = parts.iter().map(|it| it.part as usize);
             places.find(|place| *place >= first).unwrap_or(usize::MAX)
@@ -81,6 +83,10 @@ impl FetchSlot {
             at_least_one: found_bytes == 0,
             reach,
             watch: self.watches && !self.expired,
+            enough_bytes: match self.omits_empty_batches() {
+                true => usize::MAX,
+                false => self.min_bytes.max(1),
+            },
             replica: self.replica,
             session,
         };

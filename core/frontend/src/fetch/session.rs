@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use chronik_controller::MetadataImage;
+use chronik_controller::{MetadataImage, TopicImage};
 use chronik_messages::FetchedPart;
 use chronik_model::{
     ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition,
@@ -46,18 +46,12 @@ impl TopicKey {
         }
     }
 
-    fn topic_id(&self, image: &MetadataImage) -> Result<TopicId, ErrorCode> {
+    fn find<'a>(&self, image: &'a MetadataImage) -> Result<&'a Arc<TopicImage>, ErrorCode> {
         match self {
-            Self::Name(name) => {
-                let topic = image
-                    .topic_by_name(name)
-                    .ok_or(ErrorCode::UnknownTopicOrPartition);
-                topic.map(|topic| topic.id)
-            }
-            Self::Id(id) => image
-                .topic(*id)
-                .map(|topic| topic.id)
-                .ok_or(ErrorCode::UnknownTopicId),
+            Self::Name(name) => image
+                .topic_by_name(name)
+                .ok_or(ErrorCode::UnknownTopicOrPartition),
+            Self::Id(id) => image.topic(*id).ok_or(ErrorCode::UnknownTopicId),
         }
     }
 }
@@ -77,6 +71,8 @@ pub(super) struct Wanted {
     pub(super) max_bytes: usize,
     /// Where a follower's log begins.
     pub(super) log_start: Offset,
+    /// Where its session had it when the Fetch began.
+    place: usize,
 }
 
 impl Wanted {
@@ -92,6 +88,7 @@ impl Wanted {
             last_fetched_epoch: LeaderEpoch::NONE,
             max_bytes: 0,
             log_start: Offset(-1),
+            place: 0,
         }
     }
 
@@ -106,21 +103,35 @@ impl Wanted {
             last_fetched_epoch: asked.last_fetched_epoch,
             max_bytes: usize::try_from(asked.partition_max_bytes).unwrap_or(0),
             log_start: asked.log_start_offset,
+            place: 0,
         }
+    }
+}
+
+/// Looks a topic up once for its partitions that follow each other.
+struct Topics<'a> {
+    image: &'a MetadataImage,
+    last: Option<(TopicKey, Result<&'a Arc<TopicImage>, ErrorCode>)>,
+}
+
+impl<'a> Topics<'a> {
+    const fn new(image: &'a MetadataImage) -> Self {
+        Self { image, last: None }
     }
 
     /// Finds the partition in the metadata of now.
-    fn resolve(&mut self, image: &MetadataImage) {
-        match self.topic.topic_id(image) {
-            Ok(topic_id) => {
-                let partition = TopicPartition {
-                    topic_id,
-                    partition: self.index,
-                };
-                self.partition = image.partition(partition).map(|_| partition);
-                self.error = ErrorCode::UnknownTopicOrPartition;
-            }
-            Err(error) => (self.partition, self.error) = (None, error),
+    fn resolve(&mut self, wanted: Wanted) -> Wanted {
+        self.last.take_if(|(key, _)| *key != wanted.topic);
+        let look_up = || (wanted.topic.clone(), wanted.topic.find(self.image));
+        let topic = self.last.get_or_insert_with(look_up).1;
+        let known = topic.ok().filter(|it| it.partition(wanted.index).is_some());
+        Wanted {
+            partition: known.map(|it| TopicPartition {
+                topic_id: it.id,
+                partition: wanted.index,
+            }),
+            error: topic.err().unwrap_or(ErrorCode::UnknownTopicOrPartition),
+            ..wanted
         }
     }
 }
@@ -171,25 +182,26 @@ impl Session {
 
     /// All partitions for the next answer, which begins one further on than the last.
     pub(super) fn wanted(&mut self, image: &MetadataImage) -> Vec<Wanted> {
-        let mut wanted = Vec::from_iter(self.parts.iter().map(|known| known.wanted.clone()));
-        if !wanted.is_empty() {
-            self.turn = (self.turn + 1) % wanted.len();
-            wanted.rotate_left(self.turn);
-        }
-        wanted.iter_mut().for_each(|it| it.resolve(image));
-        wanted
+        self.turn = (self.turn + 1) % self.parts.len().max(1);
+        let places = self.parts.iter().enumerate();
+        let places = places.clone().skip(self.turn).chain(places.take(self.turn));
+        let mut topics = Topics::new(image);
+        let wanted = places.map(|(place, known)| {
+            let wanted = known.wanted.clone();
+            topics.resolve(Wanted { place, ..wanted })
+        });
+        wanted.collect()
     }
 
     /// This partition has had the first records of an answer. So the partitions that have a backlog take turns in that.
     pub(super) fn note_first(&mut self, wanted: &Wanted) {
-        let place = self.places.get(&(wanted.topic.clone(), wanted.index.0));
-        self.turn = place.copied().unwrap_or(self.turn);
+        self.turn = self.place_of(wanted).unwrap_or(self.turn);
     }
 
     /// Notes what a partition is answered with; true when that is news to the client.
     pub(super) fn note(&mut self, wanted: &Wanted, found: &FetchedPart) -> bool {
         // The session has changed meanwhile.
-        let Some(known) = self.known(wanted) else {
+        let Some(known) = self.place_of(wanted).and_then(|it| self.parts.get_mut(it)) else {
             return true;
         };
         let moved =
@@ -274,21 +286,26 @@ impl Session {
         }
     }
 
-    fn known(&mut self, wanted: &Wanted) -> Option<&mut Known> {
-        let place = self.places.get(&(wanted.topic.clone(), wanted.index.0))?;
-        self.parts.get_mut(*place)
+    fn place_of(&self, wanted: &Wanted) -> Option<usize> {
+        let there = self.parts.get(wanted.place).map(|it| &it.wanted);
+        match there.is_some_and(|it| it.index == wanted.index && it.topic == wanted.topic) {
+            true => Some(wanted.place),
+            false => self
+                .places
+                .get(&(wanted.topic.clone(), wanted.index.0))
+                .copied(),
+        }
     }
 }
 
 /// The partitions that a request names itself. The last word about one counts, as in Kafka.
 pub(super) fn named(fetch: &FetchRequest<'_>, image: &MetadataImage) -> Vec<Wanted> {
     let mut wanted: Vec<Wanted> = Vec::new();
-    let mut places = FxHashMap::default();
+    let (mut places, mut topics) = (FxHashMap::default(), Topics::new(image));
     for topic in fetch.topics.clone() {
         let key = TopicKey::of(topic.topic);
         for partition in topic.partitions {
-            let mut part = Wanted::new(key.clone(), &partition);
-            part.resolve(image);
+            let part = topics.resolve(Wanted::new(key.clone(), &partition));
             let place = part
                 .partition
                 .map(|partition| *places.entry(partition).or_insert(wanted.len()));

@@ -30,6 +30,8 @@ pub struct FetchParts {
     pub reach: Reach,
     /// Send [`ShardReply::FetchReady`] once when one of them can give more than it did now.
     pub watch: bool,
+    /// So many bytes end the Fetch. A shard that finds them in memory need not watch.
+    pub enough_bytes: usize,
     /// The node whose replicas ask, and its epoch; `None` for consumers.
     pub replica: Option<(NodeId, BrokerEpoch)>,
     /// Set in the session of a follower of 0.4.0. Then `parts` has only new positions, and [`ShardReply::Fed`] answers.

@@ -34,7 +34,7 @@ impl Coordinators {
     /// When a coordinator wants a tick.
     #[inline]
     pub(crate) fn deadline(&self) -> Option<Mono> {
-        let [first, others @ ..] = each_kind!(self, |host| host.deadline());
+        let [first, others @ ..] = each_kind!(self, |host| host.hosted.deadline());
         others
             .into_iter()
             .fold(first, |a, b| a.into_iter().chain(b).min())

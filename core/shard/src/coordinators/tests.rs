@@ -159,7 +159,7 @@ fn a_refused_append_has_the_coordinator_loaded_again() {
     assert_eq!(bench.commit("g"), Some(refused));
     let loading = PartitionAnswer::Failed(ErrorCode::CoordinatorLoadInProgress);
     assert_eq!(bench.list(), Some(loading));
-    let due = bench.shard.coordinators.groups.deadline();
+    let due = bench.shard.coordinators.groups.hosted.deadline();
     assert_eq!(due, Some(bench.now.mono.plus_ms(100)));
     bench.now.mono = due.unwrap_or(Mono(0));
     bench.step(ShardInput::Tick);
@@ -179,7 +179,7 @@ fn a_commit_gives_up_on_followers_but_not_on_the_own_disk() {
         for at_ms in [5000, 6000] {
             bench.now.mono = Mono(0).plus_ms(at_ms);
             assert_eq!(
-                bench.shard.coordinators.groups.deadline() == Some(bench.now.mono),
+                bench.shard.coordinators.groups.hosted.deadline() == Some(bench.now.mono),
                 expected.is_some()
             );
             assert_eq!(bench.answer_to(ShardInput::Tick), expected);

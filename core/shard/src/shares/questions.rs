@@ -99,6 +99,7 @@ impl Shares {
             max_bytes,
             omits_empty_batches: false,
             watch: false,
+            enough_bytes: usize::MAX,
             replica: None,
             session: None,
             at_least_one: true,

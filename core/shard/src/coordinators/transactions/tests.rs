@@ -188,14 +188,20 @@ fn a_reply_gives_up_on_followers_after_eight_seconds_and_the_decision_stays() {
     // First InitProducerId and AddPartitionsToTxn, then EndTxn.
     for (at_ms, count) in [(8_000, 2), (8_500, 1)] {
         let due = start.plus_ms(at_ms);
-        assert_eq!(bench.shard.coordinators.transactions.deadline(), Some(due));
+        assert_eq!(
+            bench.shard.coordinators.transactions.hosted.deadline(),
+            Some(due)
+        );
         bench.now.mono = start.plus_ms(at_ms - 1);
         assert_eq!(bench.step(ShardInput::Tick), []);
         bench.now.mono = due;
         assert_eq!(bench.step(ShardInput::Tick), vec![timed_out.clone(); count]);
     }
     let id_expiry = Some(start.plus_ms(7 * 24 * 3_600_000));
-    assert_eq!(bench.shard.coordinators.transactions.deadline(), id_expiry);
+    assert_eq!(
+        bench.shard.coordinators.transactions.hosted.deadline(),
+        id_expiry
+    );
     assert_eq!((bench.log_end(), bench.jobs()), (Offset(3), 0));
     let shared = &bench.shard.coordinators.transactions.shared;
     assert_eq!(shared.uncommitted.len(), 1);
