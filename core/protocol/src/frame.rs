@@ -9,6 +9,8 @@ pub const PREFIX_BYTES: usize = 4;
 
 /// The first capacity of a buffer for a frame of which only a part has come.
 const FIRST_CAPACITY: usize = 8 * 1024;
+/// A frame of this size is unlikely to come whole with one read.
+const LARGE_BYTES: usize = 128 << 10;
 
 /// What a connection may send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,6 +109,8 @@ pub struct FrameReader {
     limits: FrameLimits,
     /// No prefix has been read yet.
     is_new: bool,
+    /// The last frame had [`LARGE_BYTES`] or more.
+    was_large: bool,
     state: State,
     /// Of the frame in progress: what drops its batches, and the most bytes that may stay.
     restraint: Option<Box<(OversizedBatches, usize)>>,
@@ -137,6 +141,7 @@ impl FrameReader {
         Self {
             limits,
             is_new: true,
+            was_large: false,
             state: State::START,
             restraint: None,
         }
@@ -178,6 +183,7 @@ impl FrameReader {
                 return Err(FrameError::Foreign(foreign));
             }
             let size = checked_size(*bytes, self.limits)?;
+            self.was_large = size >= LARGE_BYTES;
             if input.len() >= size {
                 self.state = State::START;
                 return Ok(Some(input.split_to(size).freeze()));
@@ -208,6 +214,16 @@ impl FrameReader {
             State::Prefix { filled: 0, .. } => 0,
             State::Prefix { filled, .. } => PREFIX_BYTES.saturating_sub(*filled),
             State::Body { buffer, size } => size.saturating_sub(buffer.len()),
+        }
+    }
+
+    /// How much of `spare` bytes a read into the shared scratch should take. Large frames follow each other, and what such
+    /// a read brings of one has to be copied.
+    #[must_use]
+    pub fn first_read_bytes(&self, spare: usize) -> usize {
+        match self.was_large && self.frame_bytes() == 0 {
+            true => spare.min(FIRST_CAPACITY),
+            false => spare,
         }
     }
 

@@ -8,7 +8,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// mimalloc keeps free memory for a second, which under a load of large batches is a third of the process. A shorter time
 /// costs small loads a tenth of their rate in page faults. So it also goes back after so many written bytes.
-const RELEASE_EVERY_BYTES: u64 = 16 << 20;
+/// Each time, the buffers of the next batches need fresh pages.
+const RELEASE_EVERY_BYTES: u64 = 64 << 20;
 
 // SAFETY: this is the signature in mimalloc.h. Any thread may collect at any time.
 unsafe extern "C" {

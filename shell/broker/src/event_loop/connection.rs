@@ -148,7 +148,9 @@ impl Connection {
                 last: false,
             });
         }
-        let mut room = scratch.spare_capacity_mut().len();
+        let mut room = self
+            .reader
+            .first_read_bytes(scratch.spare_capacity_mut().len());
         if is_wanted {
             room = room.min(FIRST_BYTES);
         }

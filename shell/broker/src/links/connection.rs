@@ -229,7 +229,10 @@ impl Connection {
     /// Reads once, and adds the frames that are whole. The rest of a large answer goes straight into the frame's own
     /// buffer. Callers get no memory on the word of a length prefix.
     pub(crate) fn read(&mut self, scratch: &mut BytesMut, frames: &mut Vec<Bytes>) -> Read {
-        let (wanted, spare) = (self.reader.wanted(), scratch.spare_capacity_mut().len());
+        let wanted = self.reader.wanted();
+        let spare = self
+            .reader
+            .first_read_bytes(scratch.spare_capacity_mut().len());
         let own = self
             .address
             .as_ref()
