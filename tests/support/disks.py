@@ -21,14 +21,14 @@ from support.harness import Broker, ChronikBroker
 from support.proc import of_threads
 
 STILL_DEADLINE_S = 20.0
-# Of /sys/dev/block/*/stat: writes that were completed, and requests of any kind that are under way.
+# Of /sys/block/*/stat: writes that were completed, and requests of any kind that are under way.
 WRITES_FIELD, UNDER_WAY_FIELD, DISCARDS_FIELD = 4, 8, 11
 SYNC_FILE_RANGE_WRITE_AND_WAIT = 7
 
 # Nothing becomes durable by itself while a test lasts: neither every few seconds, nor when a new file takes the place
 # of an old one.
 HARSH = "commit=300,noauto_da_alloc"
-FORMAT_OPTIONS = {"ext4": ["-m", "0"], "xfs": []}
+FORMAT_OPTIONS = {"ext4": ["-m", "0"], "xfs": [], "btrfs": []}
 
 _libc = ctypes.CDLL(None, use_errno=True)
 
@@ -38,6 +38,7 @@ class LoopDisk:
 
     def __init__(self, folder: Path, size: int, options: str = "defaults", kind: str = "ext4"):
         self.path = folder / "mnt"
+        self.kind = kind
         self._folder = folder
         self._options = options
         self._number = 0
@@ -99,14 +100,16 @@ class LoopDisk:
 
     def report_error(self) -> None:
         """ext4 acts as if it had found itself damaged."""
-        device = self.path.stat().st_dev
-        name = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}").resolve().name
-        Path(f"/sys/fs/ext4/{name}/trigger_fs_error").write_text("a test asks for it")
+        Path(f"/sys/fs/ext4/{self._device()}/trigger_fs_error").write_text("a test asks for it")
+
+    def _device(self) -> str:
+        """Such as "loop0". The number that btrfs gives its files is that of no device."""
+        mounts = (line.split() for line in Path("/proc/self/mounts").read_text().splitlines())
+        return next(Path(device).name for device, path, *_ in mounts if path == str(self.path))
 
     def _activity(self) -> tuple[str, str] | None:
         """How much the device has written, or None while it is at work."""
-        device = self.path.stat().st_dev
-        fields = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()
+        fields = Path(f"/sys/block/{self._device()}/stat").read_text().split()
         return None if fields[UNDER_WAY_FIELD] != "0" else (fields[WRITES_FIELD], fields[DISCARDS_FIELD])
 
 

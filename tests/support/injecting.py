@@ -46,6 +46,11 @@ class Strace:
         self._process.send_signal(signal.SIGINT)
         self._process.wait(ATTACH_DEADLINE_S)
 
+    def kill(self) -> None:
+        """Ends a call that it delays. To anything milder strace listens only after the delay."""
+        self._process.kill()
+        self._process.wait(ATTACH_DEADLINE_S)
+
     def lines(self) -> list[str]:
         return self.log_path.read_text().splitlines()
 
@@ -87,6 +92,4 @@ class HangingCalls(Strace):
         super().__init__(broker, [*named, "-e", f"trace={calls}", "-e", f"inject={calls}:delay_enter={FOR_EVER_US}"])
 
     def __exit__(self, *_exc: object) -> None:
-        # To anything milder strace listens only after the delay.
-        self._process.kill()
-        self._process.wait(ATTACH_DEADLINE_S)
+        self.kill()

@@ -20,7 +20,7 @@ pub const MIN_PIECE_BYTES: u64 = 256 << 10;
 /// However late commits are, background work keeps two pieces: one is served while the next waits.
 const MIN_WINDOW_BYTES: u64 = 2 * MIN_PIECE_BYTES;
 /// A disk that suddenly slows down delays one commit by this much.
-const MAX_WINDOW_BYTES: u64 = 4 << 20;
+pub const MAX_WINDOW_BYTES: u64 = 4 << 20;
 /// A request is late when it takes this much longer than two of the quickest commits.
 const TOLERATED_DELAY: Duration = Duration::from_millis(3);
 /// However slow those are, it is late when it takes this much longer than one of them.

@@ -80,8 +80,8 @@ pub enum DiskOp {
         position: u64,
         /// Whole record batches.
         buffers: Vec<Bytes>,
-        /// An acknowledgement waits for it, so an event loop may carry it out itself (rule J25).
-        urgent: bool,
+        /// Who waits for it, or for its bytes.
+        way: WriteWay,
     },
     /// Make content and name of the segment durable.
     Sync {
@@ -168,6 +168,17 @@ pub enum DiskOp {
         /// Its directory.
         directory: Arc<str>,
     },
+}
+
+/// Who waits for a [`DiskOp::Write`], or for its bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WriteWay {
+    /// An acknowledgement waits for it, so an event loop may carry it out itself (rule J25).
+    Urgent,
+    /// Somebody may read it, so it stays in the page cache.
+    Cached,
+    /// Nobody is expected to read it, so it leaves the page cache once the disk has it (rule J34).
+    Uncached,
 }
 
 impl DiskOp {

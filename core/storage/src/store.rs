@@ -12,7 +12,7 @@ use chronik_model::{
 use crate::journal::frame::CommittedFrame;
 use crate::journal::{OpenFrame, Operation, SealedFrame};
 use crate::log::placement::{NewBatch, Placement};
-use crate::log::{LogConfig, Mode, ModeSwitch, PartitionLog};
+use crate::log::{Audience, LogConfig, Mode, ModeSwitch, PartitionLog};
 use crate::request::{DiskOp, DiskRequest, DiskToken, Priority};
 
 mod aborted;
@@ -306,6 +306,7 @@ impl LogStore {
         self.ensure_open(slot);
         let log = self.logs.get_mut(slot)?;
         let past_journal = goes_past_journal(log, &self.limits, append.batch);
+        log.audience = Audience::Anybody;
         let base_offset = log.log_end;
         let header = append.header;
         assert_eq!(

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use chronik_runtime::sync::lock;
 use chronik_storage::disk::{DiskError, DiskErrorKind};
 use chronik_storage::log::{FileKey, IndexKind};
-use chronik_storage::request::{DiskData, DiskOp, PinnedFile};
+use chronik_storage::request::{DiskData, DiskOp, PinnedFile, WriteWay};
 use chronik_storage::select::{self, ReadFailure, Selection};
 
 use super::background::Background;
@@ -41,12 +41,11 @@ pub(super) fn execute(
             file,
             position,
             buffers,
-            urgent,
+            way,
         } => {
-            let pace = if urgent {
-                Pace::Later(background)
-            } else {
-                Pace::Now(work)
+            let pace = match way {
+                WriteWay::Urgent => Pace::Later(background),
+                WriteWay::Cached | WriteWay::Uncached => Pace::Now(work, way),
             };
             write(files, &file, position, &buffers, pace).map(|()| DiskData::Done)
         }
@@ -165,7 +164,7 @@ fn sync_names(files: &Mutex<FileTable>, directory: &str) -> Result<(), DiskError
 /// When written bytes are given to the disk.
 #[derive(Clone, Copy)]
 enum Pace<'a> {
-    Now(Work),
+    Now(Work, WriteWay),
     /// By another thread: an event loop must not wait for the pacer.
     Later(&'a Background),
 }
@@ -193,7 +192,13 @@ fn write(
     }
     reservation::reserve(&handle, position, length);
     match pace {
-        Pace::Now(work) => pacing::append(work, &handle, &full_path(), position, buffers),
+        Pace::Now(work, way) => {
+            pacing::append(work, &handle, &full_path(), position, buffers).map(|()| {
+                if way == WriteWay::Uncached {
+                    pacing::evict_behind(&handle, position, length);
+                }
+            })
+        }
         Pace::Later(background) => file_io::write_all_at(&handle, position, buffers).map(|()| {
             (background.write_out).written(&handle, full_path, position, length);
         }),

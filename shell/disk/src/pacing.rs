@@ -19,12 +19,15 @@ use bytes::Bytes;
 use chronik_runtime::clock::Clock;
 use chronik_runtime::sync::lock;
 use chronik_storage::journal::threshold::MIN_BULK_BYTES;
-use chronik_storage::pacer::{MIN_PIECE_BYTES, Pacer};
+use chronik_storage::pacer::{MAX_WINDOW_BYTES, MIN_PIECE_BYTES, Pacer};
 use rustix::fs::{Advice, fadvise};
 
 use super::durability::is_given_up;
 use super::file_io;
 use super::schedule::Work;
+
+/// Pages leave the cache in parts of this size. The kernel keeps a large page that a part does not cover.
+const EVICTED_PART_BYTES: u64 = 2 << 20;
 
 /// Never locked while the disk is waited for: commits tell it their times.
 static PACER: LazyLock<Mutex<Pacer<Piece>>> = LazyLock::new(Mutex::default);
@@ -125,6 +128,16 @@ pub(crate) fn append(
         write_out(work, file, path, piece);
     }
     Ok(())
+}
+
+/// Follows an [`append`] that nobody is going to read. Takes out of the page cache what lies a window behind it, which the
+/// disk has written by now. The next appends then get those pages, and take none from files that are read.
+pub(crate) fn evict_behind(file: &File, position: u64, length: u64) {
+    let parts = completed(position, length, EVICTED_PART_BYTES);
+    let [start, end] = [parts.start, parts.end].map(|it| it.saturating_sub(MAX_WINDOW_BYTES));
+    if let Some(length) = NonZeroU64::new(end - start) {
+        let _advice = fadvise(file, start, Some(length), Advice::DontNeed);
+    }
 }
 
 /// Has the disk write a range that is in the page cache.

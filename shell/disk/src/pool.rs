@@ -23,7 +23,7 @@ use chronik_runtime::freeze::{Liveness, Role};
 use chronik_runtime::log;
 use chronik_runtime::sync::{lock, try_lock};
 use chronik_storage::disk::DiskError;
-use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest};
+use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest, WriteWay};
 
 use super::background::Background;
 use super::file_table::FileTable;
@@ -155,7 +155,9 @@ impl DiskPool {
             let job = Job { shard, request };
             if let Some(inline) = &mut inline
                 && let DiskOp::Write {
-                    file, urgent: true, ..
+                    file,
+                    way: WriteWay::Urgent,
+                    ..
                 } = &job.request.op
                 && try_lock(&self.0.files).is_some_and(|it| it.has_room_for(&file.log_path()))
                 && let Some(id) = state.schedule.begin_write(job.request.op.log_id())

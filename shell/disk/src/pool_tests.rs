@@ -14,7 +14,9 @@ use chronik_model::{LogId, Offset};
 use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::log::SegmentId;
 use chronik_storage::log::{FileKey, IndexKind};
-use chronik_storage::request::{DiskData, DiskDone, DiskOp, DiskRequest, DiskToken, Priority};
+use chronik_storage::request::{
+    DiskData, DiskDone, DiskOp, DiskRequest, DiskToken, Priority, WriteWay,
+};
 use chronik_storage::select::{Boundary, Offsets, Selection, TimestampQuery};
 use rustix::fs::{CWD, FallocateFlags, FileType, Mode, fallocate, mknodat};
 
@@ -110,7 +112,7 @@ pub(crate) fn write(file: &FileKey, position: u64, bytes: &[u8]) -> DiskOp {
         file: file.clone(),
         position,
         buffers,
-        urgent: false,
+        way: WriteWay::Cached,
     }
 }
 
@@ -454,7 +456,7 @@ fn a_write_is_told_of_before_what_came_behind_it() {
             file: other,
             position: 0,
             buffers,
-            urgent: false,
+            way: WriteWay::Cached,
         },
     ];
     let requests: Vec<_> = ops.into_iter().map(|op| fixture.request(op)).collect();
@@ -469,8 +471,8 @@ fn a_write_is_told_of_before_what_came_behind_it() {
 
 /// Makes a write urgent, and returns it unless it is queued.
 fn begin_inline(pool: &DiskPool, shard: usize, mut request: DiskRequest) -> Option<InlineWrite> {
-    if let DiskOp::Write { urgent, .. } = &mut request.op {
-        *urgent = true;
+    if let DiskOp::Write { way, .. } = &mut request.op {
+        *way = WriteWay::Urgent;
     }
     let mut inline = Vec::new();
     pool.submit_or_begin(shard, vec![request], &[], Some(&mut inline));

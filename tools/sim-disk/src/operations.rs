@@ -29,7 +29,7 @@ impl SimDisk {
                 file,
                 position,
                 buffers,
-                urgent: _,
+                way: _,
             } => {
                 let bytes: Cow<'_, [u8]> = match buffers.as_slice() {
                     [one] => one.as_ref().into(),

@@ -88,7 +88,7 @@ mod tests {
             file: file(log),
             position: 0,
             buffers: Vec::new(),
-            urgent: false,
+            way: chronik_storage::request::WriteWay::Cached,
         }
     }
 

@@ -1,6 +1,7 @@
 //! One partition's log: its end, its segments, its hot tail. See [`partition_log::PartitionLog`].
 
 mod age;
+mod audience;
 pub mod bulk;
 mod compacted;
 mod config;
@@ -28,6 +29,7 @@ mod tiered;
 pub mod transactions;
 
 pub use age::Newest;
+pub(crate) use audience::Audience;
 pub use compacted::{CompactionConfig, CompactionState};
 pub use config::LogConfig;
 pub use epochs::EpochHistory;

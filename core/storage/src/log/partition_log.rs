@@ -15,6 +15,7 @@ use std::sync::Arc;
 use chronik_model::batch::{BatchHeader, TimestampType};
 use chronik_model::{LeaderEpoch, LogId, Offset, TopicPartition};
 
+use super::audience::Audience;
 use super::bulk::Bulk;
 use super::cuts::Cuts;
 use super::epochs::EpochHistory;
@@ -82,6 +83,8 @@ pub struct PartitionLog {
     pub segments: VecDeque<Segment>,
     /// The batches in memory.
     pub(crate) tail: Tail,
+    /// Who reads it.
+    pub(crate) audience: Audience,
     /// The gaps above the high watermark.
     pub(crate) gaps: Gaps,
     /// The last high watermark that was set; `None` for a log without other replicas.
@@ -151,6 +154,7 @@ impl PartitionLog {
             bulk: None,
             segments: VecDeque::from([Segment::new(start)]),
             tail: Tail::default(),
+            audience: Audience::Anybody,
             gaps: Gaps::new(start),
             high_watermark: None,
             generation: 0,

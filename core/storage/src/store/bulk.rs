@@ -79,10 +79,13 @@ impl LogStore {
             log.synced_end()
         };
         if bulk.point.is_some() || self.outbox.is_syncing(log.log_id) {
-            self.write_back_if_due(&[slot]);
+            if log.has_unwritten(self.limits.write_ahead_bytes()) {
+                self.write_back(slot, false);
+            }
         } else if synced_end > log.committed_end() {
             self.commit_until(slot, synced_end);
-        } else if log.written_end() > log.committed_end() {
+        } else if log.written_end() > log.committed_end() && !self.outbox.is_writing(log.log_id) {
+            // Asked for during a write, it would wait for that write and still not count for it.
             self.sync_segments(slot);
         } else {
             self.write_back(slot, false);

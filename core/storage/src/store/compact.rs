@@ -25,7 +25,7 @@ use crate::disk::{DiskError, DiskErrorKind};
 use crate::journal::{Operation, Replacement};
 use crate::log::segment::IndexState;
 use crate::log::{FileKey, IndexKind, LogSlot, PartitionLog, Segment, SegmentCheckpoint};
-use crate::request::{DiskData, DiskOp};
+use crate::request::{DiskData, DiskOp, WriteWay};
 use crate::select::Selection;
 use run::{Asked, Phase, Run};
 
@@ -387,7 +387,7 @@ impl LogStore {
             file: log.file_of(output.id()),
             position,
             buffers: kept.buffers,
-            urgent: false,
+            way: WriteWay::Cached,
         };
         run.owed_bytes += bytes;
         self.compactor.stats.bytes_written += bytes;

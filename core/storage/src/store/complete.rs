@@ -292,8 +292,11 @@ impl LogStore {
         self.done.files += u64::from(is_begun);
         self.advanced.push(slot);
         self.seal_rolled(slot);
-        self.write_back_if_due(&[slot]);
-        if self.log(slot).is_some_and(|log| log.mode == Mode::Lazy) {
+        // A log in bulk syncs what is written before it writes more.
+        if self.held(slot).bulk.is_none() {
+            self.write_back_if_due(&[slot]);
+        }
+        if self.held(slot).mode == Mode::Lazy {
             // What came while this write was under way is waited for as well.
             self.write_back(slot, true);
         }

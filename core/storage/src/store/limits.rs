@@ -55,6 +55,11 @@ impl StoreLimits {
         self.bulk_bytes.max(self.small_bulk_bytes)
     }
 
+    /// A log in bulk with this many bytes waiting writes them during its last commit. Fewer go in one write after it.
+    pub(super) fn write_ahead_bytes(&self) -> u64 {
+        self.bulk_bytes.max(self.write_back_bytes)
+    }
+
     /// Most bytes of an operation that carries the state of a log.
     pub(super) fn operation_bytes(&self) -> usize {
         let in_frame = self.frame_bytes.saturating_sub(3 * FRAME_ALIGNMENT);

@@ -9,7 +9,7 @@ use crate::journal::Operation;
 
 use crate::log::producers::Expiring;
 use crate::log::{Expired, LogSlot, Mode, PartitionLog, SegmentId};
-use crate::request::DiskOp;
+use crate::request::{DiskOp, WriteWay};
 
 /// The failure of a recovered log whose deletion was cut short by a crash. The caller deletes it again.
 pub const DELETION_UNDERWAY: &str = "its deletion was underway";
@@ -269,7 +269,7 @@ impl LogStore {
             file: file.clone(),
             position: 0,
             buffers: Vec::new(),
-            urgent: false,
+            way: WriteWay::Cached,
         };
         self.request(create, Pending::Name { log_id });
         self.request(DiskOp::Sync { file }, Pending::SyncName);

@@ -63,12 +63,11 @@ impl LogStore {
             next_offset: request.from,
         };
         // A parked Fetch may outlive its log.
-        let Some(log) = self.log(slot) else {
+        let Some(log) = self.log_mut(slot).filter(|_| request.from < request.bound) else {
             return nothing;
         };
-        if request.from >= request.bound {
-            return nothing;
-        }
+        log.audience.note_read();
+        let log = self.held(slot);
         if mutant!(RetentionHidesSegment)
             && log.config.cleanup_delete
             && log.config.retention_ms.is_some()

@@ -35,6 +35,7 @@ impl LogStore {
     ) {
         let is_of_past = header.last_offset() < committed;
         let (log_id, placement, past_journal) = self.place_copy(slot, header, batch, is_of_past);
+        self.held_mut(slot).audience.note_copy();
         let bytes = batch.len() as u64;
         if past_journal && self.is_large(batch) {
             self.end_run();

@@ -9,7 +9,7 @@ use chronik_model::{LogId, Offset};
 use crate::log::LogSlot;
 
 /// Logs that are written back at a time to free a buffer. Each finished write looks at all of them, and a frame may have thousands.
-const EVICTED_TOGETHER: usize = 128;
+pub(super) const EVICTED_TOGETHER: usize = 128;
 
 /// A log with batches in a buffer, and the last offset of those.
 pub(super) type Share = (LogSlot, LogId, Offset);
@@ -76,6 +76,17 @@ impl Resident {
             .rchunks(EVICTED_TOGETHER)
             .next()
             .unwrap_or_default()
+    }
+
+    /// The shares of the buffers that go next, within an eighth of all bytes.
+    pub(super) fn next_oldest(&self) -> impl Iterator<Item = &Share> {
+        let mut room = self.bytes / 8;
+        let buffers = self.buffers.iter().skip(1).take_while(move |buffer| {
+            let fits = buffer.bytes <= room;
+            room = room.saturating_sub(buffer.bytes);
+            fits
+        });
+        buffers.flat_map(|buffer| &buffer.shares)
     }
 
     /// Those logs have dropped the oldest buffer. It goes with its last log.

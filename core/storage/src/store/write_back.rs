@@ -3,10 +3,11 @@
 use chronik_memory::Cache;
 use chronik_model::{LogId, Offset, mutant};
 
+use super::resident::{EVICTED_TOGETHER, Share};
 use super::{Extent, LogStore, Pending, Token};
 use crate::journal::Operation;
 use crate::log::{LogSlot, Mode, ModeSwitch, PartitionLog, RecoveryPoint, Segment};
-use crate::request::DiskOp;
+use crate::request::{DiskOp, WriteWay};
 
 /// Bytes of one write, so that a large backlog does not hold up others.
 const MAX_WRITE_BYTES: u64 = 4 << 20;
@@ -120,6 +121,11 @@ impl LogStore {
             !file.segment.is_compacted(),
             "a compacted file is never appended to"
         );
+        let way = match (urgent, log.is_unread()) {
+            (true, _) => WriteWay::Urgent,
+            (false, true) => WriteWay::Uncached,
+            (false, false) => WriteWay::Cached,
+        };
         let extent = Extent {
             segment,
             bytes: position + bytes,
@@ -142,7 +148,7 @@ impl LogStore {
                 file,
                 position,
                 buffers,
-                urgent,
+                way,
             },
             pending,
         );
@@ -153,17 +159,20 @@ impl LogStore {
     pub(super) fn shrink_tail(&mut self) {
         while self.is_tail_too_long() {
             let entries = self.resident.oldest().to_vec();
-            let mut waits = false;
-            for (slot, log_id, last) in &entries {
-                let written = self
-                    .same_log(*slot, *log_id)
-                    .is_none_or(|log| log.written_end() > *last);
-                if !written {
-                    waits = true;
-                    self.write_back(*slot, false);
-                }
+            let unwritten = Vec::from_iter(self.unwritten_of(entries.iter()));
+            let is_new = |it: &LogSlot| !self.outbox.is_writing(self.held(*it).log_id);
+            // Each wake-up of a disk thread costs more than a small write, so it gets those that are due soon too.
+            let next = match unwritten.iter().any(is_new) {
+                true => self
+                    .unwritten_of(self.resident.next_oldest())
+                    .take(EVICTED_TOGETHER)
+                    .collect(),
+                false => Vec::new(),
+            };
+            for slot in unwritten.iter().chain(&next) {
+                self.write_back(*slot, false);
             }
-            if waits && !mutant!(UnwrittenEvicted) {
+            if !unwritten.is_empty() && !mutant!(UnwrittenEvicted) {
                 return;
             }
             for (slot, log_id, last) in entries {
@@ -173,6 +182,18 @@ impl LogStore {
             }
             self.resident.pop();
         }
+    }
+
+    /// The logs whose segments lack some of these shares.
+    fn unwritten_of<'a>(
+        &'a self,
+        shares: impl Iterator<Item = &'a Share>,
+    ) -> impl Iterator<Item = LogSlot> {
+        let is_unwritten = |(slot, log_id, last): &&Share| {
+            let log = self.log(*slot).filter(|log| log.log_id == *log_id);
+            log.is_some_and(|log| log.written_end() <= *last)
+        };
+        shares.filter(is_unwritten).map(|(slot, ..)| *slot)
     }
 
     /// Makes the log durable in its segments as far as it is written, one segment at a time.

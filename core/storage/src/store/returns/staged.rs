@@ -13,7 +13,7 @@ use crate::log::transactions::{AbortedList, AbortedTransaction};
 use crate::log::{
     EpochHistory, FileKey, IndexKind, PartitionLog, Segment, SegmentCheckpoint, SegmentId,
 };
-use crate::request::DiskOp;
+use crate::request::{DiskOp, WriteWay};
 use crate::store::TransferError;
 
 /// What has come back of one log.
@@ -227,6 +227,6 @@ pub(super) const fn write(file: FileKey, position: u64, buffers: Vec<Bytes>) -> 
         file,
         position,
         buffers,
-        urgent: false,
+        way: WriteWay::Cached,
     }
 }

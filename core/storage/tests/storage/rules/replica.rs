@@ -6,6 +6,7 @@ use chronik_sim_disk::Crash;
 use chronik_storage::Disk;
 use chronik_storage::checkpoint::CHECKPOINT_PATHS;
 use chronik_storage::meta_properties::META_PROPERTIES_PATH;
+use chronik_storage::request::{DiskOp, WriteWay};
 use chronik_storage::store::{Completion, ReadOutcome, ReadRequest};
 
 use super::{DURABLE, JOURNALED_BATCH_BYTES, LAZY, Story, start};
@@ -470,4 +471,34 @@ fn deleted_batches_that_no_journal_had_do_not_pass_for_those_of_an_earlier_epoch
         // With the first epoch, a leader would have this follower truncate what was committed.
         assert_eq!(story.epochs(id), [], "{flush_messages}");
     }
+}
+
+#[test]
+fn j34_a_log_leaves_the_page_cache_while_it_follows_and_nobody_reads_it() {
+    let way_after = |life: fn(&mut Story, u64)| {
+        let mut story = Story::new();
+        let id = story.log(DURABLE);
+        life(&mut story, id);
+        story.commit();
+        story.shell.store.start_trim(u64::MAX);
+        let requests = story.shell.store.take_requests();
+        let Some(DiskOp::Write { way, .. }) = requests.first().map(|it| &it.op) else {
+            panic!("{requests:?}");
+        };
+        *way
+    };
+    let copy = |story: &mut Story, id| story.copy(id, 0, 1, 100);
+    assert_eq!(way_after(copy), WriteWay::Uncached);
+    let is_read = |story: &mut Story, id| {
+        story.copy(id, 0, 1, 100);
+        story.commit();
+        story.ask(id, 0, 1_000);
+        story.copy(id, 0, 1, 100);
+    };
+    assert_eq!(way_after(is_read), WriteWay::Cached);
+    let takes_over = |story: &mut Story, id| {
+        story.copy(id, 0, 1, 100);
+        story.append(id, 100);
+    };
+    assert_eq!(way_after(takes_over), WriteWay::Cached);
 }
