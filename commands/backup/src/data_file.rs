@@ -9,7 +9,7 @@ use crate::digest::{SHA256_CHARACTERS, sha256_hex};
 /// A file is closed before a batch would make it larger than this.
 pub(crate) const FILE_BYTES: usize = 8 << 20;
 /// So many small files at the end of a partition are joined.
-const JOINED_FILES: usize = 16;
+pub(crate) const JOINED_FILES: usize = 16;
 
 /// What a snapshot says of a data file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -96,8 +96,9 @@ pub(crate) fn run(
         .flat_map(|topic| topic.indexed().map(move |it| (topic, it)))
         .collect();
     let work = Work::new(("compared", "partitions"), None);
-    let compared = work.run(
+    let compared = work.run_by_size(
         &partitions,
+        |(_, partition)| partition.1.bytes(),
         cluster.others()?,
         |cluster, (topic, partition)| compare(backup, cluster, &work, topic, *partition),
     );

@@ -103,7 +103,8 @@ pub(crate) fn verify(backup: &Backup) -> Result<Report, CommandError> {
             ))),
             Err(error) => Err(error),
         };
-    problems.extend(work.run(&needed, || (), check)?.into_iter().flatten());
+    let found = work.run_by_size(&needed, |(_, it)| it.0.bytes, || (), check)?;
+    problems.extend(found.into_iter().flatten());
 
     let is_sound = problems.is_empty();
     let fault = (!is_sound).then(|| {

@@ -40,8 +40,9 @@ pub(crate) fn run(args: &PruneArgs, backup: &Backup) -> Result<Report, CommandEr
             backup.remove_snapshot(*number)?;
         }
         let work = Work::new(("removed", "files"), None);
-        work.run(
+        work.run_by_size(
             &plan.files,
+            |_| 0,
             || (),
             |(), (key, bytes)| {
                 backup.remove(key)?;

@@ -122,12 +122,16 @@ fn carry_out(
     notes.extend(settings::restore_defaults(plan, cluster)?);
     notes.extend(schemas::leave_gap(plan, backup, cluster)?);
     let others = cluster.others()?;
-    let begun =
-        Work::new(("created", "topics"), None).run(&plan.topics, &others, |cluster, topic| {
+    let begun = Work::new(("created", "topics"), None).run_by_size(
+        &plan.topics,
+        |_| 0,
+        &others,
+        |cluster, topic| {
             let gone = || CommandError::Failed(format!("topic {} was deleted", topic.name));
             let topic_id = cluster.begin(&topic.begin)?.ok_or_else(gone)?.id;
             Ok((topic_id, settings::settle(plan, topic, cluster)?))
-        })?;
+        },
+    )?;
     let (mut ids, mut fillings) = (Vec::new(), Vec::new());
     for (topic, (topic_id, of_settings)) in plan.topics.iter().zip(begun) {
         notes.extend(of_settings);
@@ -146,8 +150,12 @@ fn carry_out(
     let age_ms = chronik_client::now_ms().saturating_sub(plan.snapshot.time_ms);
     leave_gaps(&mut fillings, plan.options.skipped_offsets(age_ms), cluster)?;
     notes.extend(groups::restore_settings(plan, cluster)?);
-    Work::new(("restored", "groups"), None)
-        .run(&plan.groups, &others, |cluster, it| commit(it, cluster))?;
+    Work::new(("restored", "groups"), None).run_by_size(
+        &plan.groups,
+        |_| 0,
+        &others,
+        |cluster, it| commit(it, cluster),
+    )?;
     for group in &plan.share_groups {
         groups::restore(group, cluster)?;
     }

@@ -19,8 +19,11 @@ use super::reuse::{is_compacted, is_outdated};
 use super::uncommitted::Uncommitted;
 use crate::args::CreateArgs;
 use crate::backup::Backup;
-use crate::data_file::{DataFile, FILE_BYTES, join_from};
+use crate::data_file::{DataFile, FILE_BYTES, JOINED_FILES, join_from};
 use crate::snapshot::{Partition, Topic};
+
+/// Leaders tell offsets and no sizes. Most records are smaller.
+const LIKELY_RECORD_BYTES: u64 = 8 << 10;
 
 /// One partition to copy.
 #[derive(Debug)]
@@ -118,11 +121,30 @@ impl Copier<'_> {
             histories: cluster.known_histories(&lasts),
             reads: SharedReads::new(others(), planned, self.work),
         };
-        self.work.run(jobs, others, |cluster, job| {
-            let copied = self.copy(cluster, job, &ahead);
-            ahead.reads.finish((&job.topic.topic_name(), job.index));
-            copied
-        })
+        let bytes_of = |job: &Job<'_>| self.likely_bytes(job);
+        self.work
+            .run_by_size(jobs, bytes_of, others, |cluster, job| {
+                let copied = self.copy(cluster, job, &ahead);
+                ahead.reads.finish((&job.topic.topic_name(), job.index));
+                copied
+            })
+    }
+
+    /// What the copy of a partition may hold in memory: its new records, and the files that they may be joined with.
+    fn likely_bytes(&self, job: &Job<'_>) -> u64 {
+        let Ok(extent) = &job.extent else {
+            return 0;
+        };
+        let files = self.previous(job).map_or(&[][..], |it| &it.files);
+        let from = files
+            .last()
+            .map_or(extent.start, |it| it.end.max(extent.start));
+        let joined = files.iter().rev().take(JOINED_FILES).map(|it| it.bytes);
+        let new = extent
+            .end
+            .abs_diff(from)
+            .saturating_mul(LIKELY_RECORD_BYTES);
+        joined.fold(new, u64::saturating_add)
     }
 
     /// The copy whose files may be kept.

@@ -6,6 +6,7 @@ use chronik_cli::CommandError::{self, Usage};
 use chronik_cli::report::count;
 use chronik_cli::transfer::cluster::Cluster;
 use chronik_cli::transfer::state::{CommittedOffset, Settings, SharePartition};
+use chronik_cli::transfer::work::Work;
 use chronik_client::{ClientError, ClientResult};
 use chronik_mirror::document::matches;
 use chronik_model::{IntoBTree, LeaderEpoch, TopicName};
@@ -67,9 +68,7 @@ impl<'a> Plan<'a> {
             notes: Vec::new(),
             default_replicas: cluster.default_replicas()?,
         };
-        for source in selected {
-            plan.add_topic(source, cluster, brokers)?;
-        }
+        plan.add_topics(selected, cluster, brokers)?;
         let stored = backup.data_files()?;
         for (key, _) in plan.topics.iter().flat_map(|it| it.source.files()) {
             let Some(file) = stored.get(&key) else {
@@ -92,45 +91,38 @@ impl<'a> Plan<'a> {
         Ok(cluster.topics()?.iter().all(is_ours))
     }
 
-    fn add_topic(
+    fn add_topics(
         &mut self,
-        source: &'a Topic,
+        selected: Vec<&'a Topic>,
         cluster: &mut Cluster,
         brokers: usize,
     ) -> Result<(), CommandError> {
-        let name = self
-            .options
-            .rename
-            .clone()
-            .unwrap_or_else(|| source.topic_name());
-        let begin = self.begin(source, &name);
-        match cluster.describe(name.as_str())? {
-            None => check_creation(&begin, cluster, brokers)?,
-            Some(topic) if topic.origin == Some(begin.origin) && topic.is_restoring => {}
-            Some(topic) if topic.origin == Some(begin.origin) => {
+        let topics = Vec::from_iter(selected.into_iter().map(|source| {
+            let name = (self.options.rename.clone()).unwrap_or_else(|| source.topic_name());
+            Planned {
+                source,
+                begin: self.begin(source, &name),
+                name,
+            }
+        }));
+        // Of several refusals, that of the first topic is told. Any other failure ends the checks.
+        let check = |cluster: &mut Cluster, it: &Planned<'_>| match it.is_due(cluster, brokers) {
+            checked @ (Ok(_) | Err(Usage(_))) => Ok(checked),
+            Err(error) => Err(error),
+        };
+        let work = Work::new(("checked", "topics"), None);
+        let checked = work.run_by_size(&topics, |_| 0, cluster.others()?, check)?;
+        for (topic, is_due) in topics.into_iter().zip(checked) {
+            if is_due? {
+                self.notes.extend(topic.source.missing());
+                self.topics.push(topic);
+            } else {
                 self.notes.push(format!(
-                    "topic {name} was restored from this snapshot before, and stays as it is"
+                    "topic {} was restored from this snapshot before, and stays as it is",
+                    topic.name
                 ));
-                return Ok(());
-            }
-            Some(topic) if topic.is_restoring => {
-                return Err(Usage(format!(
-                    "topic {name} is being restored from another snapshot. Continue with that --snapshot, or delete the topic"
-                )));
-            }
-            Some(_) => {
-                return Err(Usage(format!(
-                    "topic {name} exists, and a restore overwrites nothing. Give it another name with --topic {} --as NAME, leave it out with --exclude, or delete it",
-                    source.name
-                )));
             }
         }
-        self.notes.extend(source.missing());
-        self.topics.push(Planned {
-            source,
-            name,
-            begin,
-        });
         Ok(())
     }
 
@@ -236,6 +228,28 @@ impl<'a> Plan<'a> {
                 || self.share_groups.iter().any(|it| it.name == **name)
         });
         self.group_settings = settings.collect();
+    }
+}
+
+impl Planned<'_> {
+    /// Whether it is absent or begun. It is false if a restore of this snapshot has finished it.
+    fn is_due(&self, cluster: &mut Cluster, brokers: usize) -> Result<bool, CommandError> {
+        let Self {
+            source,
+            name,
+            begin,
+        } = self;
+        match cluster.describe(name.as_str())? {
+            None => check_creation(begin, cluster, brokers).map(|()| true),
+            Some(topic) if topic.origin == Some(begin.origin) => Ok(topic.is_restoring),
+            Some(topic) if topic.is_restoring => Err(Usage(format!(
+                "topic {name} is being restored from another snapshot. Continue with that --snapshot, or delete the topic"
+            ))),
+            Some(_) => Err(Usage(format!(
+                "topic {name} exists, and a restore overwrites nothing. Give it another name with --topic {} --as NAME, leave it out with --exclude, or delete it",
+                source.name
+            ))),
+        }
     }
 }
 

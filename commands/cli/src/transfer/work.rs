@@ -1,17 +1,22 @@
-//! Long work: a few threads, a limit of bytes per second, and a line of progress now and then.
+//! Long work: threads as far as memory allows, a limit of bytes per second, and a line of progress now and then.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
-use std::sync::{Mutex, PoisonError, mpsc};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Condvar, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use chronik_client::system;
+use chronik_runtime::sync::lock;
 
 use crate::error::CommandError;
 use crate::report::size;
 
-/// Each holds one data file in memory, or two while it joins small ones.
-const THREADS: usize = 4;
+/// Small items wait for round trips, so many run at once.
+const MOST_THREADS: usize = 32;
+/// Of the items that run at once.
+const RUNNING_BYTES: u64 = 32 << 20;
+/// A larger item counts as this: it holds one data file in memory at a time, or two while it joins small ones.
+const LARGE_BYTES: u64 = 8 << 20;
 /// The limits of a group of [`Work::run_in_groups`].
 const GROUP_ITEMS: usize = 128;
 const GROUP_BYTES: u64 = 8 << 20;
@@ -28,6 +33,14 @@ pub struct Work {
     paid_at: Mutex<Instant>,
     bytes: AtomicU64,
     has_failed: AtomicBool,
+}
+
+/// Hands out the places of items in their order, each when there is room for its bytes.
+struct Turns {
+    bytes: Vec<u64>,
+    /// The next place, and the bytes of the items that run.
+    state: Mutex<(usize, u64)>,
+    ended: Condvar,
 }
 
 impl Work {
@@ -75,7 +88,7 @@ impl Work {
         Ok(())
     }
 
-    /// The result of `each` for every item, in their order. Each thread has a `state` of its own.
+    /// The result of `each` for every item, in their order. Each thread has a `state` of its own. Each item counts as large.
     ///
     /// # Errors
     /// The first failure. No item is begun after it.
@@ -85,10 +98,24 @@ impl Work {
         state: impl Fn() -> S + Sync,
         each: impl Fn(&mut S, &I) -> Result<T, CommandError> + Sync,
     ) -> Result<Vec<T>, CommandError> {
-        self.run_counted(items, |_| 1, state, each)
+        self.run_by_size(items, |_| LARGE_BYTES, state, each)
     }
 
-    /// [`Self::run`] for neighbours together, so that they can share round trips. A large item ends its group.
+    /// [`Self::run`] with the more items at once, the fewer bytes they have.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub fn run_by_size<I: Sync, S, T: Send>(
+        &self,
+        items: &[I],
+        bytes_of: impl Fn(&I) -> u64,
+        state: impl Fn() -> S + Sync,
+        each: impl Fn(&mut S, &I) -> Result<T, CommandError> + Sync,
+    ) -> Result<Vec<T>, CommandError> {
+        self.run_counted(items, |it| (1, bytes_of(it)), state, each)
+    }
+
+    /// [`Self::run_by_size`] for neighbours together, so that they can share round trips. A large item ends its group.
     ///
     /// # Errors
     /// As [`Self::run`].
@@ -99,7 +126,7 @@ impl Work {
         state: impl Fn() -> S + Sync,
         each: impl Fn(&mut S, &[I]) -> Result<(), CommandError> + Sync,
     ) -> Result<(), CommandError> {
-        let most = items.len().div_ceil(THREADS).min(GROUP_ITEMS);
+        let most = items.len().div_ceil(MOST_THREADS).min(GROUP_ITEMS);
         let (mut count, mut bytes) = (0, 0);
         let groups = items.split_inclusive(|it| {
             (count, bytes) = (count + 1, bytes + bytes_of(it));
@@ -110,15 +137,16 @@ impl Work {
             is_full
         });
         let each = |state: &mut S, group: &&[I]| each(state, group);
-        self.run_counted(&Vec::from_iter(groups), |it| it.len(), state, each)
+        let size_of = |group: &&[I]| (group.len(), group.iter().map(&bytes_of).sum());
+        self.run_counted(&Vec::from_iter(groups), size_of, state, each)
             .map(drop)
     }
 
-    /// In the line of progress, an item stands for `count_of` things.
+    /// `size_of` says for how many things an item stands in the line of progress, and how many bytes it has.
     fn run_counted<I: Sync, S, T: Send>(
         &self,
         items: &[I],
-        count_of: impl Fn(&I) -> usize,
+        size_of: impl Fn(&I) -> (usize, u64),
         state: impl Fn() -> S + Sync,
         each: impl Fn(&mut S, &I) -> Result<T, CommandError> + Sync,
     ) -> Result<Vec<T>, CommandError> {
@@ -126,29 +154,29 @@ impl Work {
             let mut state = state();
             return items.iter().map(|it| each(&mut state, it)).collect();
         }
-        let next = AtomicUsize::new(0);
-        let (results, received) = mpsc::sync_channel(THREADS);
+        let (counts, bytes): (Vec<_>, Vec<_>) = items.iter().map(size_of).unzip();
+        let turns = Turns::new(bytes);
+        let (results, received) = mpsc::sync_channel(MOST_THREADS);
         let serve = |results: mpsc::SyncSender<_>| {
             let mut state = state();
-            while !self.has_failed.load(Relaxed) {
-                let index = next.fetch_add(1, Relaxed);
-                let Some(item) = items.get(index) else { break };
-                let result = each(&mut state, item);
+            while let Some(index) = turns.begin(&self.has_failed) {
+                let result = each(&mut state, &items[index]);
                 let is_failure = result.is_err();
                 drop(results.send(result.map(|done| (index, done))));
                 // Only now, so that the cause arrives before the failures that follow from it.
                 self.has_failed.fetch_or(is_failure, Relaxed);
+                turns.end(index);
             }
         };
         thread::scope(|scope| {
-            for results in std::iter::repeat_n(results, THREADS) {
+            for results in std::iter::repeat_n(results, turns.threads()) {
                 let worker = thread::Builder::new().name("backup".to_owned());
                 let started = worker.spawn_scoped(scope, || serve(results));
                 started.map_err(|error| {
                     CommandError::Failed(format!("cannot start a thread: {error}"))
                 })?;
             }
-            self.collect(received, &Vec::from_iter(items.iter().map(count_of)))
+            self.collect(received, &counts)
         })
     }
 
@@ -177,5 +205,48 @@ impl Work {
         }
         done.sort_unstable_by_key(|(index, _)| *index);
         Ok(done.into_iter().map(|(_, result)| result).collect())
+    }
+}
+
+impl Turns {
+    fn new(mut bytes: Vec<u64>) -> Self {
+        bytes.iter_mut().for_each(|it| *it = LARGE_BYTES.min(*it));
+        Self {
+            bytes,
+            state: Mutex::default(),
+            ended: Condvar::new(),
+        }
+    }
+
+    /// No more than can run at once, as each has connections of its own.
+    fn threads(&self) -> usize {
+        let mut smallest = self.bytes.clone();
+        smallest.sort_unstable();
+        let mut sum = 0;
+        let fitting = smallest.iter().take(MOST_THREADS).take_while(|it| {
+            sum += **it;
+            sum <= RUNNING_BYTES
+        });
+        fitting.count()
+    }
+
+    /// `None` after the last item, and once the work `has_failed`.
+    fn begin(&self, has_failed: &AtomicBool) -> Option<usize> {
+        let is_full = |(next, running): &mut (usize, u64)| {
+            (self.bytes.get(*next)).is_some_and(|it| *running + it > RUNNING_BYTES)
+        };
+        let state = self.ended.wait_while(lock(&self.state), is_full);
+        let (next, running) = &mut *state.unwrap_or_else(PoisonError::into_inner);
+        *running += self
+            .bytes
+            .get(*next)
+            .filter(|_| !has_failed.load(Relaxed))?;
+        *next += 1;
+        Some(*next - 1)
+    }
+
+    fn end(&self, place: usize) {
+        lock(&self.state).1 -= self.bytes[place];
+        self.ended.notify_all();
     }
 }
