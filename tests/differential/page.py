@@ -364,6 +364,13 @@ OTHERS = (
     Row(
         Subject.MOVES,
         "AlterPartitionReassignments",
+        "A node copies a few partitions at a time, and only those that its disk has room for. Metadata lists an added "
+        "replica once its copy has begun.",
+        "A move must not take the space that producers need.",
+    ),
+    Row(
+        Subject.MOVES,
+        "AlterPartitionReassignments",
         "A new target for a running move drops the unfinished copies that it does not name.",
     ),
     Row(

@@ -4,6 +4,7 @@ from live_config.lab import EFFECT_S, Lab, config, paused, unique
 from live_config.probes import THREE, probe, probe_each
 from live_config.probes_of_groups import commit_body
 from support import messages, wire
+from support.clusters import partitions_of
 from support.deadline import wait_until
 from support.nodes import Node
 
@@ -150,3 +151,18 @@ def a_crashed_replica_leads_alone(lab: Lab):
     lab.cluster.wait_for(topic, "no leader", lambda it: it.leader == -1)
     lab.releases("unclean.recovery.timeout.ms", 0, lambda: lab.partition(topic).leader == first.node_id)
     second.start()
+
+
+@probe("chronik.balance.mode", nodes=THREE)
+def the_controller_keeps_the_cluster_even(lab: Lab):
+    crowded, _, _ = lab.choose_nodes()
+    topic = lab.topic(on=[[crowded]] * 6)
+    for index in range(6):
+        crowded.run("produce", topic, "--partition", str(index), records=["x" * 500_000] * 8)
+    lab.set({"leader.imbalance.check.interval.seconds": 1})
+    has_spread = lambda: any(crowded.node_id not in it.replicas for it in partitions_of(crowded, topic))
+    lab.releases("chronik.balance.mode", "even", has_spread, 3.0)
+    lab.set({"chronik.balance.mode": "off"})
+    wait_until(
+        "the end of the moves", EFFECT_S, lambda: not lab.ask("ListPartitionReassignments", topics=None)["topics"]
+    )

@@ -11,6 +11,7 @@ use serde::Serialize;
 
 use super::configs::{self, ConfigResource};
 use super::groups::{Readers, ResetTo, TopicSelection, Unread};
+use crate::space;
 
 /// What would be deleted. Its offsets are fixed, so records that arrive later stay.
 #[derive(Debug, Serialize)]
@@ -27,6 +28,9 @@ pub struct Deletion {
     /// The offsets of the groups that read them.
     #[serde(skip)]
     pub readers: Readers,
+    /// Whether a partition loses all its records, and so all its segments.
+    #[serde(skip)]
+    pub empties_one: bool,
 }
 
 impl Deletion {
@@ -50,6 +54,7 @@ impl Deletion {
                 calendar::format(now_ms)
             )));
         }
+        let mut empties_one = false;
         for (topic, index) in &names {
             let mut offset_at = |time_ms| known.get(client, (topic, *index), time_ms);
             let (start, end) = (offset_at(EARLIEST)?, offset_at(LATEST)?);
@@ -59,11 +64,13 @@ impl Deletion {
                     index.0
                 )));
             }
+            let new_start = before.resolve(now_ms, None, offset_at)?.max(start);
+            empties_one |= start < end && new_start == end;
             partitions.push(DeletedRange {
                 topic: topic.to_string(),
                 partition: index.0,
                 start: start.0,
-                new_start: before.resolve(now_ms, None, offset_at)?.max(start).0,
+                new_start: new_start.0,
             });
         }
         let readers = Readers::of(client, &partitions);
@@ -73,6 +80,7 @@ impl Deletion {
             partitions,
             names,
             readers,
+            empties_one,
         })
     }
 
@@ -91,6 +99,20 @@ impl Deletion {
             (same[0].topic.as_str(), lines)
         });
         topics.into_btree()
+    }
+
+    /// Deletes, and returns a line for people if that has freed no space.
+    ///
+    /// # Errors
+    /// As [`Self::execute`].
+    pub fn execute_and_measure(&self, client: &mut Client) -> ClientResult<Option<String>> {
+        let bytes = |client: &mut Client| space::bytes_of(client, self.names.iter());
+        let before = (self.records > 0 && !self.empties_one).then(|| bytes(client));
+        self.execute(client)?;
+        let kept = before
+            .flatten()
+            .filter(|it| *it > 0 && bytes(client) >= Some(*it));
+        Ok(kept.map(space::nothing_freed))
     }
 
     /// Deletes. Each partition succeeds or fails on its own.

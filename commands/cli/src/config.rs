@@ -103,13 +103,16 @@ fn alter(alteration: &Alteration, manner: ChangeArgs, client: &mut Client) -> Cl
     if manner.dry_run {
         let forecast = alteration.dry_run(client)?;
         let mut lines = forecast.lines();
+        lines.extend((alteration.space_warning(client)).map(|it| format!("  warning: {it}")));
         lines.push("nothing was changed".to_owned());
         return Ok(Output::new(forecast.to_json(), lines));
     }
     if !manner.yes {
         alteration.losses(client)?.check()?;
     }
+    let of_space = alteration.space_warning(client);
     let altered = alteration.apply(client)?;
+    of_space.iter().for_each(|it| warn(it));
     // The change is made, also for a user who may not read the settings.
     if matches!(alteration.resource, ConfigResource::Group(_))
         && let Ok(forecast) = alteration.dry_run(client)

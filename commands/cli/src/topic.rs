@@ -115,7 +115,10 @@ fn delete_records(
         Table::new(&deletion.partitions).fields(&["topic", "partition", "start", "new_start"]);
     let plan = Output::new(&deletion, table.lines()).noting(deletion.summary());
     let warning = "Deleted records do not come back.";
-    (args.confirmation).run(prompt, plan, warning, || deletion.execute(client))
+    let mut note = None;
+    let delete = || deletion.execute_and_measure(client).map(|it| note = it);
+    let output = args.confirmation.run(prompt, plan, warning, delete)?;
+    Ok(output.noting(Vec::from_iter(note)))
 }
 
 /// Brokers do not call the registry's topic internal, as mirrors and backups would leave it out. To ask them for another name of

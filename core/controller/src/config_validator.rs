@@ -258,6 +258,8 @@ impl ConfigValidator for RegistryValidator {
                 "broker.session.timeout.ms": failover.session_timeout => live.cluster.session_timeout;
                 "unclean.recovery.timeout.ms": failover.recovery_timeout => live.cluster.recovery_timeout;
                 "chronik.slow.node.detection.enable": failover.demotes_nodes => live.cluster.demotes_nodes;
+                "chronik.balance.mode": failover.balance_mode => live.cluster.balance_mode;
+                "leader.imbalance.check.interval.seconds": failover.balance_mode => live.cluster.balance_mode;
                 "auto.leader.rebalance.enable": failover.rebalance_interval => live.cluster.rebalance_interval;
                 "leader.imbalance.check.interval.seconds": failover.rebalance_interval => live.cluster.rebalance_interval;
             }
@@ -332,6 +334,7 @@ pub fn failover_settings(static_broker: &BTreeMap<String, String>) -> FailoverSe
         min_insync_replicas: topic.min_insync_replicas,
         unclean_leader_election: topic.unclean_leader_election,
         demotes_nodes: cluster.demotes_nodes,
+        balance_mode: cluster.balance_mode,
     }
 }
 

@@ -1,4 +1,4 @@
-//! What the active controller of a cluster decides by itself: it fences brokers, changes ISRs and elects leaders.
+//! What the active controller of a cluster decides by itself: it fences brokers, changes ISRs, elects leaders and paces moves.
 //!
 //! Heartbeats, ended connections and time go in, records come out. Each decision follows from the image and from soft state
 //! that brokers repeat. So a new controller finishes whatever its predecessor began.
@@ -11,6 +11,8 @@ mod sessions;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use chronik_model::config::BalanceMode;
+use chronik_model::load::{AllRates, LoadReport};
 use chronik_model::{
     BrokerEpoch, ErrorCode, IntoBTree, Mono, NodeId, Now, Offset, TopicId, TopicPartition, mutant,
 };
@@ -22,7 +24,10 @@ use crate::heartbeat::{BrokerWish, Heartbeat, LogEnd, PartitionNews, PartitionRe
 use crate::image::{
     BrokerImage, MIN_INSYNC_REPLICAS, MetadataImage, PartitionEpoch, PartitionImage,
 };
+use crate::moves::balancer::Balancer;
 use crate::moves::growth::Factors;
+use crate::moves::loads::Loads;
+use crate::moves::queue::Queue;
 use crate::record::{ConfigTarget, MetadataRecord};
 use crate::request::{RegisterBroker, RequestError};
 use draft::Draft;
@@ -53,6 +58,8 @@ pub struct FailoverSettings {
     pub unclean_leader_election: bool,
     /// `chronik.slow.node.detection.enable`.
     pub demotes_nodes: bool,
+    /// `chronik.balance.mode`.
+    pub balance_mode: BalanceMode,
 }
 
 /// What the active controller knows beside the image, to fence brokers and elect leaders.
@@ -74,6 +81,9 @@ pub(crate) struct Failover {
     factors: Factors,
     /// The image that was last searched for short partitions; `None` while there are none.
     grown_at: Option<Offset>,
+    loads: Loads,
+    queue: Queue,
+    balancer: Balancer,
 }
 
 /// What replicas have reported of a partition without a leader.
@@ -101,6 +111,9 @@ impl Failover {
         Self {
             factors,
             grown_at: Some(Offset::ZERO),
+            loads: Loads::new(now),
+            queue: Queue::default(),
+            balancer: Balancer::new(now),
             settings,
             sessions: Sessions::new(now, settings.session_timeout),
             detector: Detector::default(),
@@ -170,6 +183,25 @@ impl Failover {
         if records.iter().any(hands_over) {
             self.handovers.note();
         }
+        self.queue.note(records);
+    }
+
+    /// A client has asked for moves. [`Failover::supervise`] has to follow.
+    pub(crate) const fn note_reassignment(&mut self) {
+        self.queue.hurry();
+    }
+
+    /// Takes a report of a broker's load. [`Failover::supervise`] has to follow.
+    pub(crate) fn hear_load(&mut self, now: Mono, image: &MetadataImage, report: &LoadReport) {
+        if image.live_epoch(report.node_id).is_some() {
+            self.loads.heard(now, image, report);
+            self.queue.note_report(report.node_id);
+        }
+    }
+
+    /// The traffic of the partitions; `None` while it is too early to tell.
+    pub(crate) fn rates(&self, now: Mono) -> Option<AllRates> {
+        self.loads.rates(now)
     }
 
     /// Takes a heartbeat. [`Failover::supervise`] has to follow.
@@ -194,7 +226,9 @@ impl Failover {
         if heartbeat.wish == BrokerWish::Unfence && !broker.is_live() {
             draft.set_fenced(node_id, None);
             // In the same entry: whoever waits for the broker sees the moves to it, too.
-            self.factors.grow(&mut draft, wall_ms);
+            self.factors.grow(&mut draft, &self.loads, wall_ms);
+            self.queue.hurry();
+            (self.queue).review(Now::new(now, wall_ms), &mut draft, &self.loads);
         }
         for report in &heartbeat.reports {
             self.take_report(now, &mut draft, broker, report);
@@ -297,14 +331,21 @@ impl Failover {
         }
         self.fill_vacancies(now, &mut draft);
         if self.grown_at.is_some_and(|at| at != image.offset()) {
-            self.factors.grow(&mut draft, wall_ms);
+            self.factors.grow(&mut draft, &self.loads, wall_ms);
             let has_short = image.partitions().any(|(_, state)| state.is_short);
             self.grown_at = has_short.then(|| image.offset());
         }
         if self.rebalance_at.is_some_and(|due| due <= now) {
             self.rebalance(now, &mut draft);
         }
+        self.review_moves(Now::new(now, wall_ms), &mut draft);
         draft.into_records()
+    }
+
+    fn review_moves(&mut self, now: Now, draft: &mut Draft) {
+        let known = (&self.loads, &self.queue);
+        (self.balancer).review(now, self.settings.balance_mode, draft, known);
+        self.queue.review(now, draft, &self.loads);
     }
 
     fn review_demotions(&mut self, now: Now, draft: &mut Draft) {

@@ -23,7 +23,7 @@ use crate::history::History;
 use crate::logins::Logins;
 use crate::members::Members;
 use crate::mirrors::{LogCuts, Mirrors};
-use crate::moves::Move;
+use crate::moves::{Left, Move};
 use crate::record::{DirectoryId, Endpoint, IncarnationId};
 use crate::restart_lock::RestartLock;
 use crate::restore::Restore;
@@ -179,12 +179,14 @@ pub struct PartitionImage {
     pub crashed: Vec<NodeId>,
     /// Why the leader last changed.
     pub cause: Cause,
-    /// The reassignment under way. `replicas` has its target first, then the replicas that go.
+    /// The reassignment under way. `replicas` has its target first, as far as that has begun to copy, then the replicas that go.
     pub moving: Option<Arc<Move>>,
     /// There were too few brokers for its replication factor. The controller adds replicas when there are more.
     pub is_short: bool,
     /// Set while the leader hands over (rule O1).
     pub successor: Option<Successor>,
+    /// Set once the controller has moved it by itself.
+    pub left: Option<Arc<Left>>,
 }
 
 impl PartitionImage {
@@ -203,6 +205,7 @@ impl PartitionImage {
             moving: None,
             is_short: false,
             successor: None,
+            left: None,
         }
     }
 

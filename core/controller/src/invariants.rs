@@ -130,10 +130,11 @@ impl PartitionImage {
     /// The first rule that the partition breaks, if any.
     pub(crate) fn broken_rule(&self) -> Option<&'static str> {
         let (replicas, isr, elr) = (&self.replicas, &self.isr, &self.elr);
-        let is_part = |nodes: &[NodeId]| {
+        let is_distinct = |nodes: &[NodeId]| {
             let is_first = |(place, node)| !nodes[..place].contains(node);
-            is_subset(nodes, replicas) && nodes.iter().enumerate().all(is_first)
+            nodes.iter().enumerate().all(is_first)
         };
+        let is_part = |nodes: &[NodeId]| is_subset(nodes, replicas) && is_distinct(nodes);
         let is_led = (self.leader).map_or(isr.is_empty(), |it| isr.contains(&it));
         let rules = [
             ("a replica is named once", is_part(replicas)),
@@ -152,8 +153,8 @@ impl PartitionImage {
                 is_subset(&self.crashed, elr),
             ),
             (
-                "a move is between replicas",
-                is_part(self.original()) && is_part(self.target()),
+                "a move begins with replicas, and names a node once",
+                is_part(self.original()) && is_distinct(self.target()),
             ),
         ];
         let broken = rules.into_iter().find(|(_, holds)| !holds);

@@ -95,8 +95,8 @@ pub use members::founding::{Heritage, Losses};
 pub use members::hello::{Hello, Standing};
 pub use members::{MAX_MEMBERS, Member, Members, PeerAddress, Roles};
 pub use mirrors::{LogCut, LogCuts, Mirror, MirrorRecord};
-pub use moves::Move;
 pub use moves::requests::{ElectLeaders, Reassign};
+pub use moves::{Left, Move};
 pub use peer_message::{Ballot, PeerMessage};
 pub use raft_consensus::RaftConsensus;
 pub use record::{

@@ -1,18 +1,24 @@
-//! A partition on its way to other replicas (KIP-455; rules P1 to P4 of `docs/internals/replication.md`).
+//! A partition on its way to other replicas (KIP-455; rules P1 to P8 of `docs/internals/replication.md`).
 //!
 //! ```text
-//! original - the new replicas are added - they copy, and join the ISR - the others are removed - target
+//! original - the copies wait for their turn - the new replicas are added - they copy, and join the ISR - the others are removed - target
 //! ```
 
+pub(crate) mod balancer;
 pub(crate) mod growth;
+pub(crate) mod loads;
+pub(crate) mod queue;
 pub(crate) mod requests;
 
 use std::sync::Arc;
 
-use chronik_model::NodeId;
+use chronik_model::{Level, NodeId};
 
 use crate::cause::Cause;
-use crate::image::PartitionImage;
+use crate::image::{MetadataImage, PartitionImage};
+
+/// Bytes per second. Nobody has asked for the controller's own moves, so they leave about half of a gigabit link to the clients.
+const OWN_THROTTLE: u64 = 64 << 20;
 
 /// A reassignment under way.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -27,6 +33,24 @@ pub struct Move {
     pub throttle: Option<u64>,
     /// The controller began it, for a partition with too few replicas.
     pub is_growth: bool,
+    /// The controller began it, by `chronik.balance.mode`.
+    pub is_balancing: bool,
+}
+
+/// The nodes from which the controller's own moves have taken a replica or the lead of a partition (rule P8).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Left {
+    /// Also those to which such a move was cancelled.
+    pub nodes: Vec<NodeId>,
+    /// When the last of these moves began, in milliseconds since the Unix epoch.
+    pub at_ms: i64,
+}
+
+impl MetadataImage {
+    /// Whether a copy can wait for its turn. Below that level, a move begins all its copies at once.
+    pub(crate) fn queues_copies(&self) -> bool {
+        self.level() >= Level::FOUR
+    }
 }
 
 impl PartitionImage {
@@ -50,6 +74,17 @@ impl PartitionImage {
         target.filter(|node| !self.original().contains(node))
     }
 
+    /// Those of them whose copies have not begun. They are no replicas yet.
+    pub fn waiting(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.adding().filter(|node| !self.replicas.contains(node))
+    }
+
+    /// Those of them whose copies have begun, and are not complete.
+    pub fn copying(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let begun = self.adding().filter(|node| self.replicas.contains(node));
+        begun.filter(|node| !self.is_eligible(*node))
+    }
+
     /// The replicas that go at the end of the move.
     pub fn removing(&self) -> impl Iterator<Item = NodeId> + '_ {
         let replicas = self.replicas.iter().copied();
@@ -57,18 +92,37 @@ impl PartitionImage {
     }
 
     /// Begins a move, or replaces the one under way. A replica that only the former move wanted goes at once, unless it is
-    /// eligible.
+    /// eligible. New copies wait for [`Self::begin_copies`].
     pub(crate) fn begin_move(&mut self, min_isr: usize, new: Move) {
         assert_eq!(new.original, self.original(), "a move keeps its origin");
         let stays = |node: &&NodeId| {
             !new.target.contains(node) && (new.original.contains(node) || self.is_eligible(**node))
         };
-        let replicas = new.target.iter().chain(self.replicas.iter().filter(stays));
+        let kept = new.target.iter().filter(|it| self.replicas.contains(it));
+        let replicas = kept.chain(self.replicas.iter().filter(stays));
         self.set_replicas(min_isr, replicas.copied().collect());
         self.moving = Some(Arc::new(new));
         if self.adding().chain(self.removing()).next().is_none() {
             self.moving = None;
         }
+    }
+
+    /// Adds the replicas that wait.
+    pub(crate) fn begin_copies(&mut self, min_isr: usize) {
+        if self.waiting().next().is_some() {
+            let replicas = self.target().iter().copied().chain(self.removing());
+            self.set_replicas(min_isr, replicas.collect());
+        }
+    }
+
+    /// An unfinished copy is deleted, and waits again.
+    pub(crate) fn pause_copy(&mut self, min_isr: usize, node_id: NodeId) {
+        assert!(
+            self.copying().any(|it| it == node_id),
+            "a pause loses no record"
+        );
+        let others = self.replicas.iter().copied().filter(|it| *it != node_id);
+        self.set_replicas(min_isr, others.collect());
     }
 
     /// Ends the move if that is safe (rule P2). `wanted_isr` is the topic's `min.insync.replicas`.
@@ -103,9 +157,13 @@ impl PartitionImage {
 
     pub(crate) fn cancel_move(&mut self, min_isr: usize) {
         assert!(self.can_cancel_move(), "a cancellation loses no record");
+        let added = Vec::from_iter(self.adding());
         let former = self.moving.take().expect("only a move is cancelled");
         // Or the controller would begin its own move again.
         self.is_short &= !former.is_growth;
+        if let Some(left) = self.left.as_mut().filter(|_| former.is_balancing) {
+            Arc::make_mut(left).nodes.extend(added);
+        }
         if self.leader.is_none_or(|it| former.original.contains(&it)) {
             return self.set_replicas(min_isr, former.original.clone());
         }
@@ -113,6 +171,7 @@ impl PartitionImage {
         self.moving = Some(Arc::new(Move {
             target: former.original.clone(),
             is_growth: false,
+            is_balancing: false,
             ..Move::clone(&former)
         }));
     }

@@ -65,7 +65,7 @@ pub(crate) fn open_brokers(image: &MetadataImage) -> impl Iterator<Item = &Broke
 }
 
 /// How many of `replicas` share the broker's rack. Brokers without a rack count as one rack, as in Kafka.
-pub(crate) fn in_rack(image: &MetadataImage, replicas: &[NodeId], broker: &BrokerImage) -> usize {
+fn in_rack(image: &MetadataImage, replicas: &[NodeId], broker: &BrokerImage) -> usize {
     let others = replicas.iter().filter_map(|node| image.broker(*node));
     others.filter(|other| other.rack == broker.rack).count()
 }

@@ -31,7 +31,7 @@ use crate::image::{PartitionEpoch, PartitionImage};
 use crate::logins::LoginRecord;
 use crate::members::Members;
 use crate::mirrors::MirrorRecord;
-use crate::moves::Move;
+use crate::moves::{Left, Move};
 use crate::restart_lock::RestartLock;
 use crate::restore::Restore;
 use crate::tiers::TierRecord;
@@ -261,13 +261,38 @@ fields! { metadata:
         cause (versions CLUSTER_VERSION.., else Cause::Created),
         is_short (versions MOVE_VERSION.., else false),
         moving (versions MOVE_VERSION.., else None),
-        successor (versions HANDOVER_VERSION.., else None) with Present,
+        successor (versions HANDOVER_VERSION.., else None) with PresentIn(HANDOVER_VERSION),
+        left (versions BALANCE_VERSION.., else None),
     }
+    struct Left { nodes, at_ms }
     struct Successor { node_id, cause }
     struct PartitionEpoch { 0 }
     struct Move {
-        original, target, since_ms, throttle with NoneAs(0), is_growth;
+        original, target, since_ms, throttle with NoneAs(0), is_growth,
+        is_balancing (versions BALANCE_VERSION.., else false);
         valid if |it| !it.original.is_empty() && !it.target.is_empty()
+    }
+}
+
+/// Adapter for a field that one version always has, and later ones as an option.
+struct PresentIn(u8);
+
+impl PresentIn {
+    fn write<'a, T: Encode<Writer<'a>>>(self, value: &Option<T>, out: &mut Writer<'a>) {
+        match out.version() == self.0 {
+            true => Present.write(value, out),
+            false => value.write(out),
+        }
+    }
+
+    fn read<'a, T: Decode<Reader<'a>>>(
+        self,
+        input: &mut Reader<'a>,
+    ) -> Result<Option<T>, DecodeError> {
+        match input.version() == self.0 {
+            true => input.read().map(Some),
+            false => input.read(),
+        }
     }
 }
 
@@ -343,6 +368,10 @@ fn version_of(record: &MetadataRecord) -> u8 {
     | MetadataRecord::PartitionChanged(partition) = record
     {
         let state = &partition.state;
+        let is_balancing = state.moving.as_ref().is_some_and(|it| it.is_balancing);
+        if is_balancing || state.left.is_some() {
+            return BALANCE_VERSION;
+        }
         if state.successor.is_some() {
             return HANDOVER_VERSION;
         }
@@ -364,7 +393,7 @@ const fn newest_version(kind: u8) -> u8 {
     match kind {
         BROKER_REGISTERED => CLUSTER_VERSION,
         BROKER_DEMOTED => UNREACHABLE_VERSION,
-        PARTITION_CREATED | PARTITION_CHANGED => HANDOVER_VERSION,
+        PARTITION_CREATED | PARTITION_CHANGED => BALANCE_VERSION,
         _ => VERSION,
     }
 }
@@ -419,6 +448,8 @@ const CLUSTER_VERSION: u8 = 1;
 const MOVE_VERSION: u8 = 2;
 /// A partition whose leader hands over.
 const HANDOVER_VERSION: u8 = 3;
+/// A partition that the controller has moved by itself.
+const BALANCE_VERSION: u8 = 4;
 /// A broker that is demoted as unreachable.
 const UNREACHABLE_VERSION: u8 = 1;
 /// Kinds with this bit may be skipped by versions that do not know them.

@@ -5,7 +5,8 @@
 use bytes::Bytes;
 use chronik_model::{Form, Level, fields};
 
-use crate::codec::{DecodeError, decode_message, encode_message, metadata};
+use crate::codec::metadata::{self, OwnDialect};
+use crate::codec::{DecodeError, decode_message, encode_message};
 use crate::consensus::LogPosition;
 use crate::request::{ControllerReply, CreatedTopic, DeletedTopic, ProducerIdBlock, RequestError};
 
@@ -21,6 +22,7 @@ fields! { metadata:
         11 => DescribeQuorum(positions),
         15 => Partitions(results),
         40 => Acls(lists),
+        71 => Rates(rates) as [rates with OwnDialect],
         // Replies of any request, behind the kinds that requests may still get.
         0x80 => NotController { leader },
         0x81 => Overloaded,

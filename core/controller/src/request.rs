@@ -3,6 +3,7 @@
 use std::fmt;
 
 use chronik_model::config::RegistrySettings;
+use chronik_model::load::{AllRates, LoadReport};
 use chronik_model::{BrokerEpoch, ErrorCode, Level, NodeId, PartitionIndex, ProducerId, TopicId};
 use chronik_security::acl::Acl;
 
@@ -58,6 +59,10 @@ pub enum ControllerRequest {
     FlushTables(Vec<TopicId>),
     /// AlterPartitionReassignments.
     Reassign(Reassign),
+    /// A broker tells of its disk and its partitions; the reply is `Partitions`, without results. Level 4.
+    Load(LoadReport),
+    /// Asks for the traffic of all partitions. Level 4.
+    Rates,
     /// ElectLeaders.
     ElectLeaders(ElectLeaders),
     /// A change of users or delegation tokens.
@@ -87,6 +92,8 @@ pub enum ControllerReply {
     CreatePartitions(Vec<(String, Result<(), RequestError>)>),
     /// To `Reassign` and `ElectLeaders`: one result per partition of the request, in its order.
     Partitions(Vec<Result<(), RequestError>>),
+    /// `None` from a controller that is too new to tell.
+    Rates(Option<AllRates>),
     /// One result per resource, in the order in which the request first names it.
     AlterConfigs(Vec<(ConfigResource, Result<(), RequestError>)>),
     /// The block, which no one else gets.

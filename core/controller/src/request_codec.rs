@@ -51,6 +51,8 @@ fields! { metadata:
         58 => RaiseLevel(request),
         62 => Table(topic_id, change) as [topic_id, change with OwnDialect],
         63 => FlushTables(topics),
+        70 => Load(report) as [report with OwnDialect],
+        71 => Rates,
         59 => Turn(request),
         60 => Mirror(change) as [change with OwnDialect],
         61 => Tier(request) as [request with OwnDialect];

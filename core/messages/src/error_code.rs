@@ -168,6 +168,7 @@ pub fn of_undecided(reply: &ControllerReply) -> Option<RequestError> {
         | ControllerReply::AlterConfigs(_)
         | ControllerReply::UnregisterBroker(_)
         | ControllerReply::DescribeQuorum(_)
+        | ControllerReply::Rates(_)
         | ControllerReply::AllocateProducerIds(_) => None,
     }
 }

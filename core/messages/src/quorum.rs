@@ -6,6 +6,7 @@ use chronik_controller::{
     Cause, ControllerReply, ControllerRequest, DirectoryId, Heartbeat, Hello, PartitionReport,
     PeerAddress, PeerMessage,
 };
+use chronik_model::load::{Disk, PartitionSample};
 use chronik_model::{Level, Mono, NodeId, Offset};
 
 use crate::{Asker, FrontendId, Levels, PeerTicket, ShardId, SnapshotId, Successors};
@@ -65,6 +66,8 @@ pub enum QuorumInput {
     ReplicaLimit(Option<u32>),
     /// The time that expiry goes by on this node, in ms since 1970; `None` while it has none of its own.
     ExpiryTime(Option<i64>),
+    /// The disk of this node, and the partitions that it leads. The host of a cluster tells that about once a second.
+    Load(Disk, Vec<PartitionSample>),
     /// [`Order::Mark`] was carried out, or failed for this reason.
     Marked(Result<(), String>),
     /// A shard has news of its partitions for the controller.

@@ -16,6 +16,7 @@ pub mod error_code;
 pub mod gap;
 pub mod ids;
 pub mod level;
+pub mod load;
 pub mod mirror;
 pub mod mutant;
 pub mod offset;

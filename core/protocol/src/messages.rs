@@ -24,6 +24,9 @@ pub const MAX_BODY_BYTES: usize = 16 * 1024 * 1024;
 /// A tagged field of Chronik's own in AlterPartitionReassignments: the throttle of its moves in bytes per second, as a
 /// big-endian u64. Kafka ignores it.
 pub const THROTTLE_TAG: i32 = 10_000;
+/// A tagged field of Chronik's own in ListPartitionReassignments: it asks for the traffic of all partitions, and has them in
+/// the answer, as [`AllRates`](chronik_model::load::AllRates).
+pub const RATES_TAG: i32 = 10_000;
 /// A tagged field of Chronik's own in an upsertion of AlterUserScramCredentials: iterations (4 bytes), stored key and server
 /// key. `user import` sends it.
 pub const SCRAM_KEYS_TAG: i32 = 10_000;

@@ -15,6 +15,8 @@ enum Event {
     InSync(NodeId),
     MoveBegun,
     MoveEnded,
+    MovedByController,
+    CopyPaused(NodeId),
 }
 
 /// What happened between two images.
@@ -114,6 +116,12 @@ fn of_members(before: &MetadataImage, image: &MetadataImage) -> Vec<String> {
 }
 
 fn events_of(image: &MetadataImage, old: &PartitionImage, new: &PartitionImage) -> Vec<Event> {
+    if new.left.as_ref().map(|it| it.at_ms) != old.left.as_ref().map(|it| it.at_ms) {
+        return vec![Event::MovedByController];
+    }
+    if let Some(node) = new.waiting().find(|it| old.replicas.contains(it)) {
+        return vec![Event::CopyPaused(node)];
+    }
     if old.leader == new.leader && old.moving.is_some() != new.moving.is_some() {
         return vec![
             new.moving
@@ -192,6 +200,16 @@ fn of_partitions(event: Event, partitions: &str) -> (Severity, String) {
         Event::MoveEnded => (
             Severity::Info,
             format!("the move of {partitions} has ended"),
+        ),
+        Event::MovedByController => (
+            Severity::Info,
+            format!("the controller moves {partitions} by itself (chronik.balance.mode)"),
+        ),
+        Event::CopyPaused(NodeId(node)) => (
+            Severity::Warning,
+            format!(
+                "the move of {partitions} waits for disk space on node {node}, which deletes its unfinished copy"
+            ),
         ),
         Event::Leaderless => (
             Severity::Warning,

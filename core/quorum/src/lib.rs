@@ -184,6 +184,7 @@ impl Quorum {
             }
             QuorumInput::ReplicaLimit(limit) => self.take_replica_limit(now, limit),
             QuorumInput::ExpiryTime(ms) => self.tell(now, ControllerInput::ExpiryTime(ms)),
+            QuorumInput::Load(disk, samples) => self.report_load(now, disk, samples, out),
             QuorumInput::Marked(result) => self.marked(now, result, out),
             // Damaged metadata may give a lone broker a partition without a leader, or with other replicas.
             QuorumInput::Reports(_)
@@ -447,6 +448,7 @@ fn refuse(input: QuorumInput, out: &mut Vec<Message>) {
         | QuorumInput::KnownLevel(..)
         | QuorumInput::ReplicaLimit(_)
         | QuorumInput::ExpiryTime(_)
+        | QuorumInput::Load(..)
         | QuorumInput::Marked(_)
         | QuorumInput::Reports(_)
         | QuorumInput::Health(_)

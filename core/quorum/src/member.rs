@@ -2,9 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_controller::{Cause, ControllerInput, DirectoryId, PartitionReport, PeerMessage};
-use chronik_messages::{DirectoryInput, Message, Order, PeersInput, Severity, ShardId, ShardInput};
-use chronik_model::{IntoBTree, Mono, NodeId, Now};
+use chronik_controller::{
+    Cause, ControllerInput, ControllerRequest, DirectoryId, PartitionReport, PeerMessage,
+};
+use chronik_messages::{
+    Asker, DirectoryInput, Message, Order, PeersInput, Severity, ShardId, ShardInput,
+};
+use chronik_model::load::{Disk, LoadReport, PartitionSample};
+use chronik_model::{IntoBTree, Level, Mono, NodeId, Now};
 
 use super::Quorum;
 use super::lease::Lease;
@@ -186,6 +191,27 @@ impl Quorum {
                 out.push(Message::Peers(PeersInput::Heartbeat(to, heartbeat)));
             }
             (None, _) => {}
+        }
+    }
+
+    /// Passes the load on to the controller. Nothing is kept or repeated, as the next report replaces it.
+    pub(super) fn report_load(
+        &mut self,
+        now: Now,
+        disk: Disk,
+        partitions: Vec<PartitionSample>,
+        out: &mut Vec<Message>,
+    ) {
+        let view = self.published.as_ref();
+        let is_wanted = view.is_some_and(|it| it.is_live() && it.image.level() >= Level::FOUR);
+        let is_there = |id| self.controller.unreachable().all(|it| it != id);
+        if is_wanted && self.leader().is_some_and(is_there) {
+            let report = LoadReport {
+                node_id: self.node_id,
+                disk,
+                partitions,
+            };
+            self.ask(now, Asker::Nobody, ControllerRequest::Load(report), out);
         }
     }
 

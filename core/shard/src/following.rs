@@ -53,6 +53,8 @@ pub(super) struct Following {
     pub(super) new_replicas: NewReplicas,
     /// Nothing more is fetched: a store that goes on copying is never all written back.
     pub(super) is_stopping: bool,
+    /// The replicas that moves add take no records, as producers need the space (rule P6).
+    pub(super) pauses_copies: bool,
     /// The leader's high watermark, when it was last beyond the end of the copy.
     behind: BTreeMap<TopicPartition, (LeaderEpoch, Offset)>,
 }

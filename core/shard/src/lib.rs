@@ -34,6 +34,7 @@ mod replicas;
 mod report;
 mod resignation;
 mod restore;
+mod samples;
 mod share_sessions;
 mod shares;
 mod state_calls;
@@ -301,6 +302,7 @@ impl Shard {
             ShardInput::HandOver => self.depart(now.mono, out),
             ShardInput::Flush => self.flush(out),
             ShardInput::FreeSpace(free) => self.replicas.store.set_free_space(free),
+            ShardInput::PauseCopies(pauses) => self.following.pauses_copies = pauses,
             ShardInput::JournalLoad(load) => self.set_journal_load(load),
             ShardInput::RetryWrites => self.replicas.store.retry_writes(),
             ShardInput::ProducerIds(ids) => self.coordinators.take_producer_ids(now, ids),

@@ -206,7 +206,9 @@ fn throttled_copies(view: &ClusterView) -> Vec<(TopicPartition, Limits)> {
             &config.throttled_leaders,
             "leader.replication.throttled.rate",
         );
-        for node in state.adding().filter(|it| !state.isr.contains(it)) {
+        for node in
+            (state.adding()).filter(|it| state.replicas.contains(it) && !state.isr.contains(it))
+        {
             let receiver = end(
                 node,
                 &config.throttled_followers,

@@ -234,6 +234,9 @@ pub struct Vitals {
     pub disk_bytes: u64,
     /// What is left of it.
     pub disk_free_bytes: u64,
+    /// What can be written before a producer is refused; negative after that. Earlier versions do not tell.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub disk_room_bytes: Option<i64>,
     /// It has too few free inodes, and counts as full.
     #[serde(default, skip_serializing_if = "is_default")]
     pub lacks_inodes: bool,

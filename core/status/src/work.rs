@@ -54,7 +54,9 @@ fn on(
     backlog: Option<Backlog>,
     concerns: impl Fn(&PartitionLayout) -> bool,
 ) -> Option<Work> {
-    let concerned = || evidence.layout.hosted_by(id).filter(|it| concerns(it));
+    // A copy that waits for its turn is no replica yet.
+    let is_on = |it: &PartitionLayout| it.replicas.contains(&id) || it.adding.contains(&id);
+    let concerned = || (evidence.layout.partitions.iter()).filter(|it| is_on(it) && concerns(it));
     let partitions = Partitions::of(concerned())?;
     let mut needed = BTreeSet::new();
     for partition in concerned() {

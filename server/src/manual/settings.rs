@@ -113,7 +113,7 @@ const SUBJECTS: [(&str, &str); 19] = [
     ("Retention and segments", "chronik.clock. log.cleanup. log.index. log.retention. log.roll. log.segment."),
     ("Compaction", "log.cleaner."),
     ("Tiered storage", "chronik.remote. follower.fetch.last. log.local. log.segment.delete. remote."),
-    ("Replication and leaders", "auto.leader. chronik.slow. follower. leader. min. replica. unclean."),
+    ("Replication and leaders", "auto.leader. chronik.balance. chronik.slow. follower. leader. min. replica. unclean."),
     ("Consumer groups and offsets", "chronik.coordinator. chronik.offsets. group. offset"),
     ("Share groups", "errors.deadletterqueue. group.share. share."),
     ("Transactions and producers", "add. producer. transaction"),

@@ -37,6 +37,7 @@ use chronik_storage::store::FreeSpace;
 
 use crate::allocator::Turnover;
 use crate::hub::Hub;
+use crate::load::measure_disk;
 pub(crate) use handle::{JournalHandle, Permit};
 
 /// Free space is looked at whenever segments have taken this much. Another process may have taken most of it
@@ -67,6 +68,8 @@ pub(crate) struct Journal {
     disk_full: bool,
     /// They refuse coordinators too.
     is_used_up: bool,
+    /// It is near the reserve, so they refuse the records of moves.
+    pauses_copies: bool,
     turnover: Turnover,
 }
 
@@ -93,6 +96,7 @@ impl Journal {
             replies: Vec::new(),
             disk_full: false,
             is_used_up: false,
+            pauses_copies: false,
             turnover: Turnover::default(),
         }
     }
@@ -117,7 +121,8 @@ impl Journal {
                 // The scheduler hears of no end of this commit, so it lets nobody write behind it.
                 return place.take().and_then(|it| it.commits.successor());
             }
-            wake_at = (journal.disk_full).then(|| hub.clock.mono() + FREE_SPACE_RETRY);
+            wake_at = (journal.disk_full || journal.pauses_copies)
+                .then(|| hub.clock.mono() + FREE_SPACE_RETRY);
             let outlook = journal.outlook();
             drop(place);
             handle.done(outlook);
@@ -251,7 +256,7 @@ impl Journal {
     }
 
     fn look_at_free_space(&mut self) {
-        if !self.handle.is_free_space_due() && !self.disk_full {
+        if !self.handle.is_free_space_due() && !self.disk_full && !self.pauses_copies {
             return;
         }
         let grown_bytes = self.handle.shared.grown_bytes.swap(0, Ordering::Relaxed);
@@ -272,6 +277,7 @@ impl Journal {
             (free, unpromised) = self.free_space().unwrap_or((free, unpromised));
         }
         self.spare.grow(unpromised);
+        self.pace_copies();
         let lacks_bytes = unpromised < self.spare.reserve_bytes();
         let short = Inodes::of(&self.data_dir).filter(|it| it.are_short(replicas));
         let full = lacks_bytes || short.is_some();
@@ -297,6 +303,17 @@ impl Journal {
             self.tell_all(|| ShardInput::FreeSpace(FreeSpace::Low { allowed_bytes }));
         } else if was_full {
             self.tell_all(|| ShardInput::FreeSpace(FreeSpace::Enough));
+        }
+    }
+
+    /// Moves stop before producers are refused (rule P6). The controller would hear of the disk too late for that.
+    fn pace_copies(&mut self) {
+        let reserve = &self.handle.shared.reserve_bytes;
+        reserve.store(self.spare.reserve_bytes(), Ordering::Relaxed);
+        let disk = (self.hub.links()).and_then(|_| measure_disk(&self.hub, &self.data_dir));
+        let pauses = disk.is_some_and(|it| it.pauses_copies());
+        if std::mem::replace(&mut self.pauses_copies, pauses) != pauses {
+            self.tell_all(|| ShardInput::PauseCopies(pauses));
         }
     }
 

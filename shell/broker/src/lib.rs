@@ -13,6 +13,7 @@ mod hub;
 mod inbox;
 mod journal;
 mod links;
+mod load;
 mod logging;
 mod logins;
 mod quotas;

@@ -129,6 +129,8 @@ impl Reporter {
                 keyless_issuers: self.hub.logins.keys.count(|it| it.is_empty),
                 disk_bytes: total_bytes(&self.data_dir).unwrap_or(0),
                 disk_free_bytes: free_bytes(&self.data_dir).unwrap_or(0),
+                disk_room_bytes: crate::load::measure_disk(&self.hub, &self.data_dir)
+                    .map(|it| it.room_bytes),
                 lacks_inodes: Inodes::of(&self.data_dir)
                     .is_some_and(|it| it.are_short(self.hub.replica_count())),
                 ..chronik_metrics::vitals(&self.journal)

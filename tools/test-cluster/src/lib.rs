@@ -235,6 +235,7 @@ impl Cluster {
             min_insync_replicas: 2,
             unclean_leader_election: false,
             demotes_nodes: true,
+            balance_mode: chronik_model::config::BalanceMode::Off,
         };
         let mut cluster = Self::with(
             settings,

@@ -125,6 +125,11 @@ impl Forecast {
         self.losses
     }
 
+    /// What retention would delete of one replica of each partition; `None` if the figures are not complete.
+    pub(crate) fn deleted_bytes(&self) -> Option<u64> {
+        (self.is_complete() && self.plan.partitions > 0).then_some(self.plan.effect.deleted_bytes)
+    }
+
     /// What would not work after the change, although it is allowed.
     pub fn warning(&self) -> Option<&str> {
         self.plan.warning.as_deref()

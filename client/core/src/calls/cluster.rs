@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::codec::field::Field;
+use chronik_model::load::AllRates;
 use chronik_model::{IntoBTree, Level, NodeId, TopicName};
 use chronik_protocol::messages::alter_partition_reassignments_request::{
     ReassignablePartition, ReassignableTopic,
@@ -14,7 +16,7 @@ use chronik_protocol::messages::update_features_request::FeatureUpdateKey;
 use chronik_protocol::messages::{
     AlterPartitionReassignmentsRequest, ApiVersionsRequest, BrokerId, DescribeClusterRequest,
     DescribeLogDirsRequest, DescribeQuorumRequest, ElectLeadersRequest,
-    ListPartitionReassignmentsRequest, THROTTLE_TAG, UnregisterBrokerRequest,
+    ListPartitionReassignmentsRequest, RATES_TAG, THROTTLE_TAG, UnregisterBrokerRequest,
     UpdateFeaturesRequest,
 };
 
@@ -151,6 +153,18 @@ pub fn list_reassignments()
             };
             (it.partition_index, moving)
         }))
+    })
+}
+
+/// The traffic of the partitions. Only a cluster of Chronik tells any.
+pub fn partition_rates() -> TypedCall<ListPartitionReassignmentsRequest, Answer<AllRates>> {
+    let request = ListPartitionReassignmentsRequest::default()
+        .with_topics(Some(Vec::new()))
+        .with_unknown_tagged_field(RATES_TAG, Vec::new().into());
+    TypedCall::new(request, |response| {
+        check(response.error_code, response.error_message.as_deref())?;
+        let told = response.unknown_tagged_fields.get(&RATES_TAG);
+        Ok((told.and_then(|it| AllRates::decode(it).ok())).unwrap_or_default())
     })
 }
 

@@ -5,29 +5,27 @@
 
 mod admin;
 mod args;
-mod layout;
 mod partitions;
-mod plan;
 mod progress;
+mod review;
 #[cfg(test)]
 mod tests;
 
 use std::time::{Duration, Instant};
 
+use chronik_admin::layout::{Layout, Place, Placed, Plan, name_nodes, name_places};
 use chronik_client::calls::Election;
 use chronik_client::{Client, ClientError, ClientResult};
 use chronik_model::NodeId;
-use chronik_model::tier::Head;
-use chronik_model::words::size;
+use chronik_planner::Goal;
 
 use crate::args::GlobalArgs;
-use crate::output::Output;
+use crate::output::{Output, warn};
 use crate::table::Table;
 use admin::Admin;
 use args::{Costs, Pace};
-use layout::{Layout, Place, Placed, name_nodes, name_places};
-use plan::{Evacuation, Moves};
 use progress::Progress;
+use review::{Losses, cannot_empty, check_costs, misfit, preview};
 
 pub(super) use args::PlacementCommand;
 pub(crate) use args::Reassigning;
@@ -131,11 +129,13 @@ impl<'a> Work<'a> {
     }
 
     fn balance(&mut self, pace: Pace) -> ClientResult<Output> {
-        let layout = self.admin.layout()?;
-        let mut moves = plan::balance(&layout);
+        let layout = self.admin.measured_layout()?;
+        let plan = layout.plan(Goal::Balance);
+        self.warn_of_racks(&layout, &plan);
         if pace.dry_run {
-            return Ok(preview(&layout, &moves));
+            return Ok(preview(&layout, &plan));
         }
+        let mut moves = plan.moves;
         // Moves that are under way take the new throttle, too.
         for (place, placed) in layout.moving().filter(|_| pace.throttle.is_some()) {
             moves
@@ -149,18 +149,24 @@ impl<'a> Work<'a> {
     }
 
     fn demote(&mut self, nodes: &[NodeId], pace: Pace) -> ClientResult<Output> {
-        let layout = self.admin.layout()?;
+        let layout = self.admin.weighed_layout()?;
         layout.check_members(nodes)?;
-        let moves = plan::demote(&layout, nodes).map_err(|stuck| {
+        let plan = layout.plan(Goal::Demote(nodes));
+        let stuck = layout.places(|place, it| {
+            let mut leaders = it.leader.iter().chain(it.replicas.first());
+            leaders.any(|it| nodes.contains(it)) && !plan.moves.contains_key(place)
+        });
+        if !stuck.is_empty() {
             let what = format!("take the leaders off {}", name_nodes(nodes));
             let why = format!("no other replica of {} is in sync", name_places(&stuck));
             let next =
                 ". Start the nodes that are down, or move the replicas: leave out --leaders-only";
-            ClientError::cannot(what, why).advising(next)
-        })?;
-        if pace.dry_run {
-            return Ok(preview(&layout, &moves));
+            return Err(ClientError::cannot(what, why).advising(next));
         }
+        if pace.dry_run {
+            return Ok(preview(&layout, &plan));
+        }
+        let moves = plan.moves;
         self.admin.set_cordon(nodes, true)?;
         self.admin.reassign(&layout, &moves, pace.throttle)?;
         let layout = self.admin.layout()?;
@@ -224,20 +230,17 @@ impl<'a> Work<'a> {
         pace: Pace,
     ) -> ClientResult<Output> {
         self.admin.avoid(nodes);
-        let layout = self.admin.layout()?;
-        layout.check_members(nodes)?;
-        let plan = plan::evacuate(&layout, nodes, replacement);
-        check_costs(&layout, nodes, &plan, &self.admin.heads(&plan.lost), costs)?;
+        let (layout, plan, _) = self.plan_drain(nodes, replacement, costs)?;
+        self.warn_of_racks(&layout, &plan);
         if pace.dry_run {
-            return Ok(preview(&layout, &plan.moves));
+            return Ok(preview(&layout, &plan).failing(misfit(&plan)));
         }
+        misfit(&plan).map_or(Ok(()), Err)?;
         self.admin.set_cordon(nodes, true)?;
         // Topics may have been created before the cordon.
-        let layout = self.admin.layout()?;
-        let plan = plan::evacuate(&layout, nodes, replacement);
-        check_costs(&layout, nodes, &plan, &self.admin.heads(&plan.lost), costs)?;
+        let (layout, plan, losses) = self.plan_drain(nodes, replacement, costs)?;
         self.admin.reassign(&layout, &plan.moves, pace.throttle)?;
-        let layout = self.wait(|_, placed| placed.is_on(nodes), &plan.lost)?;
+        let layout = self.wait(|_, placed| placed.is_on(nodes), &losses.lost)?;
         let left = layout.places(|_, placed| placed.is_on(nodes));
         if !left.is_empty() {
             let why = format!(
@@ -248,6 +251,27 @@ impl<'a> Work<'a> {
         }
         self.elect_preferred(&layout, |place| plan.moves.contains_key(place))?;
         self.nodes()
+    }
+
+    fn plan_drain(
+        &mut self,
+        nodes: &[NodeId],
+        replacement: Option<NodeId>,
+        costs: Costs,
+    ) -> ClientResult<(Layout, Plan, Losses)> {
+        let layout = self.admin.weighed_layout()?;
+        layout.check_members(nodes)?;
+        let plan = layout.plan(Goal::Drain(nodes, replacement));
+        let losses = Losses::of(&layout, nodes, &plan);
+        let in_bucket = self.admin.heads(&losses.lost);
+        check_costs(&layout, nodes, (&plan, &losses), &in_bucket, costs)?;
+        Ok((layout, plan, losses))
+    }
+
+    fn warn_of_racks(&mut self, layout: &Layout, plan: &Plan) {
+        for risk in self.admin.rack_risks(layout, &plan.moves) {
+            warn(&format!("after these moves, {risk}"));
+        }
     }
 
     /// Waits until no watched partition moves. The `lost` ones get a leader by an unclean election, once each.
@@ -272,7 +296,7 @@ impl<'a> Work<'a> {
             });
             self.admin.elect(Election::Unclean, &lost)?;
             self.progress
-                .pause(|| progress::describe(&layout, &moving, &self.admin.sizes(&layout)));
+                .pause(|| progress::describe(&self.admin.weigh(layout), &moving));
         }
     }
 
@@ -295,106 +319,27 @@ impl<'a> Work<'a> {
     }
 
     fn nodes(&mut self) -> ClientResult<Output> {
-        let layout = self.admin.layout()?;
+        let layout = self.admin.layout().map(|it| self.admin.weigh(it))?;
         let (nodes, partitions) = (Vec::from_iter(&layout.nodes), || layout.partitions.values());
         let replicas = |id| partitions().filter(|it| it.replicas.contains(id)).count();
         let leaders = |id| partitions().filter(|it| it.leader == Some(id)).count();
+        let bytes = |id| {
+            partitions()
+                .filter_map(|it| it.size_on(id))
+                .fold(0, u64::saturating_add)
+        };
         let table = Table::new(&nodes)
             .column("node", |(id, _)| id.0)
             .column("rack", |(_, node)| &node.rack)
             .column("live", |(_, node)| node.is_live)
             .column("cordoned", |(_, node)| node.is_cordoned)
             .column("replicas", |(id, _)| replicas(id))
-            .column("leaders", |(id, _)| leaders(**id));
+            .column("leaders", |(id, _)| leaders(**id))
+            .column("bytes", |(id, node)| node.is_live.then(|| bytes(**id)));
         Ok(table.into())
     }
 }
 
-/// Refuses a plan that can not work, or that costs more than the operator has accepted.
-fn check_costs(
-    layout: &Layout,
-    nodes: &[NodeId],
-    plan: &Evacuation,
-    in_bucket: &[(Place, Head)],
-    costs: Costs,
-) -> ClientResult<()> {
-    let open = layout.open_nodes(nodes);
-    if open.is_empty() {
-        let why = "no other node takes replicas".to_owned();
-        return Err(cannot_empty(
-            nodes,
-            why,
-            ". Start, add or uncordon one first",
-        ));
-    }
-    if let Some((place, node)) = &plan.blocked {
-        let why = format!(
-            "{place} has no leader, and node {} may have its records but is down",
-            node.0
-        );
-        return Err(cannot_empty(
-            nodes,
-            why,
-            ". Start that node, or name it too",
-        ));
-    }
-    let mut unaccepted = Vec::new();
-    if !plan.lost.is_empty() && !costs.accept_data_loss {
-        unaccepted.push(format!(
-            "no node that runs is known to have all records of {}. Start the nodes that are down, or {}",
-            name_places(&plan.lost),
-            how_to_accept(in_bucket)
-        ));
-    }
-    if let Some(least) = plan
-        .fewer
-        .iter()
-        .filter_map(|it| plan.moves.get(it))
-        .map(Vec::len)
-        .min()
-        && !costs.accept_fewer_replicas
-    {
-        unaccepted.push(format!(
-            "the replication factor of {} would fall to {least}, as only {} can take replicas. Add a node first, or pass --accept-fewer-replicas",
-            name_places(&plan.fewer), name_nodes(&open)
-        ));
-    }
-    if unaccepted.is_empty() {
-        return Ok(());
-    }
-    Err(cannot_empty(nodes, unaccepted.join(". Also, "), ""))
-}
-
-/// What `--accept-data-loss` means for lost partitions, of which these have records in the bucket.
-fn how_to_accept(in_bucket: &[(Place, Head)]) -> String {
-    let Some((first, head)) = in_bucket.first() else {
-        return "give those records up with --accept-data-loss".to_owned();
-    };
-    let bytes = in_bucket.iter().map(|it| it.1.all.bytes);
-    format!(
-        "give up what was not uploaded with --accept-data-loss. The bucket keeps {} of {}, such as the offsets {} to {} of {first}",
-        size(bytes.fold(0, u64::saturating_add)),
-        name_places(&Vec::from_iter(in_bucket.iter().map(|it| it.0.clone()))),
-        head.start,
-        head.end() - 1
-    )
-}
-
-fn cannot_empty(nodes: &[NodeId], why: String, next: &'static str) -> ClientError {
-    ClientError::cannot(format!("move the replicas off {}", name_nodes(nodes)), why).advising(next)
-}
-
 fn ids(nodes: &[NodeId]) -> Vec<i32> {
     nodes.iter().map(|node| node.0).collect()
-}
-
-fn preview(layout: &Layout, moves: &Moves) -> Output {
-    Table::new(&Vec::from_iter(moves))
-        .column("topic", |(place, _)| &place.topic)
-        .column("partition", |(place, _)| place.index)
-        .column("replicas", |(place, _)| {
-            ids(&layout.partitions[*place].replicas)
-        })
-        .column("target", |(_, target)| ids(target))
-        .into()
 }

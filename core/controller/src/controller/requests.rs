@@ -38,12 +38,8 @@ impl Controller {
         request: ControllerRequest,
         out: &mut Vec<ControllerOutput>,
     ) {
-        if request == ControllerRequest::DescribeQuorum {
-            // It waits for nothing: a quorum that can not commit is described too.
-            let (reply, offset) = (
-                ControllerReply::DescribeQuorum(self.log_ends()),
-                Offset::ZERO,
-            );
+        if let Some(reply) = self.answer_at_once(&request) {
+            let offset = Offset::ZERO;
             out.push(ControllerOutput::Reply {
                 ticket,
                 reply,
@@ -62,6 +58,23 @@ impl Controller {
                 reply: ControllerReply::Overloaded,
                 offset,
             });
+        }
+    }
+
+    /// The reply to a request that is not about the metadata. It waits for nothing: a quorum that can not commit is described too.
+    fn answer_at_once(&mut self, request: &ControllerRequest) -> Option<ControllerReply> {
+        let now = self.now;
+        if let ControllerRequest::Load(report) = request {
+            if let Some((failover, image)) = self.failover() {
+                failover.hear_load(now, image, report);
+            }
+            Some(ControllerReply::Partitions(Vec::new()))
+        } else if matches!(request, ControllerRequest::Rates) {
+            let rates = self.failover().and_then(|(it, _)| it.rates(now));
+            Some(ControllerReply::Rates(rates))
+        } else {
+            let asks = matches!(request, ControllerRequest::DescribeQuorum);
+            asks.then(|| ControllerReply::DescribeQuorum(self.log_ends()))
         }
     }
 
@@ -139,12 +152,16 @@ impl Controller {
         if let Some(failover) = active.failover.as_mut().filter(|_| alters_configs) {
             failover.note_configs(&records);
         }
+        let reassigns = matches!(request, ControllerRequest::Reassign(_));
+        if let Some(failover) = active.failover.as_mut().filter(|_| reassigns) {
+            failover.note_reassignment();
+        }
         if records.is_empty() && changes_access(request) {
             self.propose(encode_batch(&[]), &[], out);
         } else if !self.propose_decided(records, out) {
             return out.push(refused(ControllerReply::TooLarge));
         }
-        if alters_configs {
+        if alters_configs || reassigns {
             self.supervise(out);
         }
         self.reply_when_committed(ticket, request, (reply, applied), out);
@@ -298,7 +315,11 @@ fn handle(
         }
         ControllerRequest::UnregisterBroker(node_id) => unregister(context.image, *node_id),
         ControllerRequest::Acls(request) => crate::acls::alter(context.image, request),
-        ControllerRequest::DescribeQuorum => unreachable!("consensus answers it"),
+        ControllerRequest::DescribeQuorum
+        | ControllerRequest::Load(_)
+        | ControllerRequest::Rates => {
+            unreachable!("it is answered at once")
+        }
         ControllerRequest::CreateTopics(request) => {
             topics_create::create_topics(context, rng, request, ReplicaRoom::OF_BROKERS)
         }

@@ -31,6 +31,10 @@ impl Draft {
         self.records.len()
     }
 
+    pub(crate) fn records(&self) -> &[MetadataRecord] {
+        &self.records
+    }
+
     pub(crate) fn into_records(self) -> Vec<MetadataRecord> {
         self.records
     }

@@ -76,7 +76,7 @@ fn drop_replicas(
     let held = || {
         image
             .partitions()
-            .filter(|(_, state)| state.replicas.contains(&node_id))
+            .filter(|(_, it)| it.replicas.contains(&node_id) || it.target().contains(&node_id))
     };
     let is_only = |state: &PartitionImage| {
         state.replicas == [node_id] || state.isr.iter().chain(&state.elr).eq([&node_id])

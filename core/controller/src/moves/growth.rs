@@ -5,16 +5,14 @@
 use std::collections::BTreeMap;
 
 use chronik_model::{NodeId, TopicName};
+use chronik_planner::{Goal, State, plan};
 
-use super::Move;
+use super::loads::{Loads, state_of};
+use super::{Move, OWN_THROTTLE};
 use crate::failover::draft::Draft;
-use crate::image::{BrokerImage, MetadataImage};
-use crate::placement::in_rack;
+use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
 use crate::request::ControllerSettings;
-
-/// Bytes per second. Nobody has asked for these moves, so they leave about half of a gigabit link to the clients.
-const THROTTLE: u64 = 64 << 20;
 
 /// The replication factors that the controller chooses.
 #[derive(Debug, Clone, Copy)]
@@ -62,30 +60,31 @@ impl Factors {
     }
 
     /// Begins a move for each short partition that can have more replicas now.
-    pub(crate) fn grow(self, draft: &mut Draft, wall_ms: i64) {
+    pub(crate) fn grow(self, draft: &mut Draft, loads: &Loads, wall_ms: i64) {
         let image = draft.image().clone();
-        let brokers = image
-            .live_brokers()
-            .filter(|it| !image.is_cordoned(it.node_id));
-        let brokers: Vec<&BrokerImage> = brokers.map(AsRef::as_ref).collect();
+        let open = (image.brokers()).filter(|it| state_of(&image, it) == State::Open);
+        let open = Vec::from_iter(open.map(|it| it.node_id));
         // Two replicas with a min ISR of 2 would stop writes when either broker fails, so growth to three waits for three.
-        if brokers.len() < self.default.clamp(2, 3) {
+        if open.len() < self.default.clamp(2, 3) {
             return;
         }
-        let mut added = BTreeMap::new();
-        let short = image
-            .partitions()
-            .filter(|(_, it)| it.is_short && it.moving.is_none() && it.leader.is_some());
-        for (turn, (partition, state)) in short.enumerate() {
-            let topic = image.topic(partition.topic_id);
-            let wanted = self.of(&topic.expect("a partition has its topic").name);
-            let mut target = state.replicas.clone();
-            while target.len() < wanted
-                && let Some(next) = next_replica(&image, &brokers, &target, &added)
-            {
-                *added.entry(next).or_default() += 1;
-                target.push(next);
+        let (mut short, mut factors) = (Vec::new(), Vec::new());
+        for (index, (partition, state)) in image.partitions().enumerate() {
+            if state.is_short && state.moving.is_none() && state.leader.is_some() {
+                let topic = image.topic(partition.topic_id);
+                let wanted = self.of(&topic.expect("a partition has its topic").name);
+                let has_node = open.iter().any(|it| !state.replicas.contains(it));
+                factors
+                    .extend((has_node && wanted > state.replicas.len()).then_some((index, wanted)));
+                short.push((index, partition, state, wanted));
             }
+        }
+        let mut targets = match factors.is_empty() {
+            true => BTreeMap::new(),
+            false => plan(&loads.cluster(&image), Goal::Resize(&factors)).moves,
+        };
+        for (turn, (index, partition, state, wanted)) in short.into_iter().enumerate() {
+            let mut target = (targets.remove(&index)).unwrap_or_else(|| state.replicas.clone());
             let count = target.len();
             if count > state.replicas.len() {
                 // The new brokers get their share of preferred leaders.
@@ -95,25 +94,17 @@ impl Factors {
                 original: state.replicas.clone(),
                 target,
                 since_ms: wall_ms,
-                throttle: Some(THROTTLE),
+                throttle: Some(OWN_THROTTLE),
                 is_growth: true,
+                is_balancing: false,
             };
             draft.change(partition, |state, min_isr| {
                 state.begin_move(min_isr, growth);
+                if !image.queues_copies() {
+                    state.begin_copies(min_isr);
+                }
                 state.is_short = count < wanted;
             });
         }
     }
-}
-
-/// A broker in the rack with the fewest of `replicas`, and there the one that has been given least.
-fn next_replica(
-    image: &MetadataImage,
-    brokers: &[&BrokerImage],
-    replicas: &[NodeId],
-    added: &BTreeMap<NodeId, usize>,
-) -> Option<NodeId> {
-    let free = brokers.iter().filter(|it| !replicas.contains(&it.node_id));
-    let best = free.min_by_key(|it| (in_rack(image, replicas, it), added.get(&it.node_id)));
-    best.map(|broker| broker.node_id)
 }

@@ -88,11 +88,18 @@ fn begin(
         since_ms: former.map_or(context.now.wall_ms, |it| it.since_ms),
         throttle: request.throttle.or_else(|| former?.throttle),
         is_growth: former.is_some_and(|it| it.is_growth && it.target == target),
+        is_balancing: former.is_some_and(|it| it.is_balancing && it.target == target),
     };
+    // Without a leader there is nothing to copy, and an unclean election may need the new replicas.
+    let waits =
+        context.failover.is_some() && context.image.queues_copies() && state.leader.is_some();
     draft.change(partition, |state, min_isr| {
         // The operator has chosen a number of replicas.
         state.is_short &= target.len() == factor;
         state.begin_move(min_isr, new);
+        if !waits {
+            state.begin_copies(min_isr);
+        }
     });
     Ok(())
 }

@@ -2,6 +2,7 @@
 
 mod demotion;
 mod handover;
+mod loads;
 mod moves;
 mod restart_lock;
 
@@ -51,6 +52,7 @@ impl Bench {
             min_insync_replicas: 2,
             unclean_leader_election: false,
             demotes_nodes: true,
+            balance_mode: chronik_model::config::BalanceMode::Relieve,
         });
         let node = Node::open(config, Disk::default()).unwrap();
         let mut bench = Self {

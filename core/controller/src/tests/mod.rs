@@ -346,7 +346,9 @@ fn text(reply: &ControllerReply) -> String {
         ControllerReply::Partitions(results) => format!("{results:?}"),
         ControllerReply::AlterConfigs(results) => lines(results, |()| "ok".into()),
         ControllerReply::NotController { leader } => format!("not controller, ask {leader:?}"),
-        ControllerReply::UnregisterBroker(_) | ControllerReply::DescribeQuorum(_) => {
+        ControllerReply::UnregisterBroker(_)
+        | ControllerReply::DescribeQuorum(_)
+        | ControllerReply::Rates(_) => {
             format!("{reply:?}")
         }
         ControllerReply::Overloaded => "overloaded".into(),

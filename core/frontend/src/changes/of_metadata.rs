@@ -126,6 +126,8 @@ fn by_result(view: &ClusterView, request: &Request) -> Vec<Vec<Change>> {
         | Request::RegisterBroker(_)
         | Request::UnregisterBroker(_)
         | Request::DescribeQuorum
+        | Request::Load(_)
+        | Request::Rates
         | Request::Acls(_)
         | Request::CreateTopics(_)
         | Request::BeginRestore(..)

@@ -88,6 +88,19 @@ pub struct ClusterSettings {
     pub rebalance_interval: Option<Duration>,
     /// Slow and full nodes are demoted.
     pub demotes_nodes: bool,
+    /// What the controller moves by itself.
+    pub balance_mode: BalanceMode,
+}
+
+/// `chronik.balance.mode`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BalanceMode {
+    /// Nothing moves.
+    Off,
+    /// Replicas leave a node that fills.
+    Relieve,
+    /// That too, and bytes and traffic are evened out at this interval.
+    Even(Duration),
 }
 
 /// Sockets and requests.
@@ -305,6 +318,11 @@ fn cluster(broker: &Broker<'_>) -> ClusterSettings {
             .flag("auto.leader.rebalance.enable")
             .then_some(rebalance),
         demotes_nodes: broker.flag("chronik.slow.node.detection.enable"),
+        balance_mode: match &*broker.text("chronik.balance.mode").to_ascii_lowercase() {
+            "off" => BalanceMode::Off,
+            "even" => BalanceMode::Even(rebalance),
+            _ => BalanceMode::Relieve,
+        },
     }
 }
 

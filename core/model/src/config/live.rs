@@ -147,10 +147,11 @@ pub fn check_live_values(layers: &Layers<'_>, changed: &[&str]) -> Result<(), Co
     Ok(())
 }
 
-const ONE_FOR_A_CLUSTER: [&str; 15] = [
+const ONE_FOR_A_CLUSTER: [&str; 16] = [
     "auto.leader.rebalance.enable",
     "broker.heartbeat.interval.ms",
     "broker.session.timeout.ms",
+    "chronik.balance.mode",
     "chronik.registry.id.floor",
     "chronik.registry.topic.delete.enable",
     "chronik.slow.node.detection.enable",

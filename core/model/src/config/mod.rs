@@ -34,8 +34,8 @@ mod zookeeper;
 mod kafka_tests;
 
 pub use broker_config::{
-    BrokerConfig, ClusterSettings, ConsumerTimes, GroupSettings, MigrationPolicy, NetworkSettings,
-    TransactionSettings,
+    BalanceMode, BrokerConfig, ClusterSettings, ConsumerTimes, GroupSettings, MigrationPolicy,
+    NetworkSettings, TransactionSettings,
 };
 pub use broker_keys::{
     begins_like_a_broker_key, broker_key, broker_key_or_other, broker_keys, is_key_of_kafka_3,

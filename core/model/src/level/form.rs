@@ -56,6 +56,7 @@ impl Form<'_> {
             Self::Request(10_019, 0) | Self::Field("token groups") => FOUR,
             Self::Key("chronik.oauthbearer.groups.claim.name") => FOUR,
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,
+            Self::Record(4 | 8, 4) | Self::Question(70 | 71) | Self::Answer(71) | Self::Key("chronik.balance.mode") => FOUR,
             Self::Record(24, 1) | Self::Field("unreached") => FOUR,
             Self::Key("chronik.clock.confirmed.ms" | "chronik.unset.defaults") => FOUR,
             Self::Field("transaction pause") | Self::Tag(83, 10_002) => FOUR,

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use chronik_model::batch::batches;
-use chronik_model::{ErrorCode, LeaderEpoch, Offset, mutant};
+use chronik_model::{ErrorCode, LeaderEpoch, Offset, TopicPartition, mutant};
 use chronik_protocol::fetch::replica::ReplicaRecords;
 use chronik_storage::LogSlot;
 use chronik_storage::store::StoreError;
@@ -67,6 +67,9 @@ impl Shard {
         // Deleting comes first: it may be what a full disk needs.
         self.take_log_start(followed, found);
         if !found.records.is_empty() {
+            if self.is_paused(found.partition) {
+                return Err(None);
+            }
             let checked = self.replicas.check_copy(slot, &found.records);
             checked.or(Err(None))?;
             self.replicas
@@ -93,6 +96,14 @@ impl Shard {
             self.following.behind.insert(found.partition, behind);
         }
         Ok(())
+    }
+
+    fn is_paused(&self, partition: TopicPartition) -> bool {
+        self.following.pauses_copies && {
+            let view = self.replicas.view();
+            let state = view.image.partition(partition);
+            state.is_some_and(|it| it.copying().any(|node| node == view.node_id))
+        }
     }
 
     /// Deletes what the leader has deleted. The log may begin there already, but only the journal's answer says that it
@@ -228,7 +239,7 @@ mod tests {
     use chronik_messages::log_config;
     use chronik_model::batch::{BatchBuilder, BatchSpec};
     use chronik_model::config::TopicConfig;
-    use chronik_model::{LogId, NodeId, Now, PartitionIndex, TopicId, TopicPartition};
+    use chronik_model::{LogId, NodeId, Now, PartitionIndex, TopicId};
     use chronik_storage::checkpoint::Vote;
     use chronik_storage::log::PartitionLog;
     use chronik_test_cluster::Cluster;

@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex, OnceLock, PoisonError};
 
+use chronik_disk::spare::FREE_SPACE_RESERVE_BYTES;
 use chronik_model::Mono;
 use chronik_runtime::clock::Clock;
 use chronik_runtime::freeze::Liveness;
@@ -31,6 +32,8 @@ pub(super) struct Shared {
     pub(super) used_files: AtomicU64,
     /// Bytes that were written since free space was looked at.
     pub(super) grown_bytes: AtomicU64,
+    /// See [`JournalHandle::reserve_bytes`].
+    pub(super) reserve_bytes: AtomicU64,
     /// Only the thread that the scheduler lets commit locks it, so nobody waits here.
     pub(super) journal: Mutex<Option<Journal>>,
 }
@@ -46,6 +49,7 @@ impl JournalHandle {
             scheduler: Mutex::new(Scheduler::new(is_in_cluster)),
             // So that the first commit checks the free space: the disk may be full from the start.
             grown_bytes: AtomicU64::new(FREE_SPACE_EVERY_BYTES),
+            reserve_bytes: AtomicU64::new(FREE_SPACE_RESERVE_BYTES),
             ..Shared::default()
         };
         Self {
@@ -93,6 +97,11 @@ impl JournalHandle {
     /// Has the journal thread look whether the disk is full.
     pub(crate) fn look_at_free_space(&self) {
         self.segments_grow(FREE_SPACE_EVERY_BYTES);
+    }
+
+    /// The free space below which Produce is refused, beside what is promised to the segments.
+    pub(crate) fn reserve_bytes(&self) -> u64 {
+        self.shared.reserve_bytes.load(Ordering::Relaxed)
     }
 
     /// Ring files that can not be trimmed yet.

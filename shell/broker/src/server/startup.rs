@@ -160,7 +160,8 @@ fn start_monitors(hub: Arc<Hub>, config: &ServerConfig) -> Result<(), Failure> {
     let counter = StateCounter::new(Arc::clone(&hub), config.limits.state_bytes);
     let (looks, activity) = std::sync::mpsc::sync_channel(1);
     let inodes = InodeWatch::new(config.data_dir.clone());
-    spawn("memory", move || counter.run(&activity, inodes))?;
+    let load = crate::load::LoadWatch::new(config.data_dir.clone());
+    spawn("memory", move || counter.run(&activity, inodes, load))?;
     spawn("freeze", move || health::detect_freezes(&hub, &looks)).map(drop)
 }
 

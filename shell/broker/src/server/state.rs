@@ -15,6 +15,7 @@ use chronik_status::{FindingLevel, StateReport};
 use super::inodes::InodeWatch;
 use crate::allocator::release_free_memory;
 use crate::hub::Hub;
+use crate::load::LoadWatch;
 
 /// The pause after a count is so many times as long as the count, within these bounds.
 const PAUSE_FACTOR: u32 = 100;
@@ -47,8 +48,13 @@ impl StateCounter {
         }
     }
 
-    /// Counts again whenever `activity` says that the server has worked. It looks at the `inodes` whenever it wakes.
-    pub(super) fn run(mut self, activity: &Receiver<()>, mut inodes: InodeWatch) {
+    /// Counts again whenever `activity` says that the server has worked. It looks at the `inodes` and the `load` whenever it wakes.
+    pub(super) fn run(
+        mut self,
+        activity: &Receiver<()>,
+        mut inodes: InodeWatch,
+        mut load: LoadWatch,
+    ) {
         let (mut idle_time, mut last_bytes) = (FIRST_IDLE_TIME, 0);
         loop {
             let began = Instant::now();
@@ -72,6 +78,7 @@ impl StateCounter {
             let growth = bytes.saturating_sub(std::mem::replace(&mut last_bytes, bytes));
             *lock(&self.hub.state) = usage;
             inodes.look(&self.hub);
+            load.look(&self.hub);
             self.warn(reports);
             if growth > self.limit_bytes / FAST_GROWTH_SHARE {
                 thread::sleep(pause / FAST_PAUSE_DIVISOR);
@@ -88,6 +95,7 @@ impl StateCounter {
                     RecvTimeoutError::Disconnected => return,
                 }
                 inodes.look(&self.hub);
+                load.look(&self.hub);
             }
         }
     }

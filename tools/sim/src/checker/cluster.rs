@@ -13,6 +13,7 @@ use super::demotions;
 use super::elections::Elections;
 use super::excuse::{Excuse, Excuses};
 use super::handovers::Handovers;
+use super::own_moves::OwnMoves;
 use super::partition::{Batch, Members, Partition, Replica};
 use super::quorum::{EntryId, QuorumChecker};
 use super::resignations::Resignations;
@@ -46,6 +47,7 @@ pub(super) struct ClusterChecker {
     /// By offset of the metadata log.
     views: BTreeMap<i64, Arc<ClusterView>>,
     controllers: BTreeMap<u64, BrokerId>,
+    own_moves: OwnMoves,
 }
 
 impl ClusterChecker {
@@ -257,6 +259,7 @@ impl ClusterChecker {
     /// The metadata has gone further than any broker knew.
     fn advance(&mut self, at: Mono, old: &ClusterView, new: &ClusterView) -> Result<(), Violation> {
         demotions::advance(at, (&old.image, &new.image), &mut self.elections)?;
+        (self.own_moves).advance(at, (&old.image, &new.image), &mut self.elections)?;
         self.partitions
             .retain(|place, _| new.image.topic(place.topic).is_some());
         self.note_recovery(old, new);

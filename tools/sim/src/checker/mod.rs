@@ -42,6 +42,7 @@ mod judge;
 mod leaders;
 mod log;
 mod log_starts;
+mod own_moves;
 mod partition;
 mod quorum;
 mod records;

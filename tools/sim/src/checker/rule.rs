@@ -129,6 +129,8 @@ pub enum Rule {
     WronglyDemoted,
     /// A demotion leaves enough replicas in sync.
     TooFewCopies,
+    /// The controller moves a partition by itself only for a reason, and never back.
+    NeedlessMove,
     /// A sickness causes few changes.
     Flapping,
     /// A node that is well again returns.
@@ -153,7 +155,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 71] = [
+    pub const ALL: [Self; 72] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -215,6 +217,7 @@ impl Rule {
         Self::Throughput,
         Self::WronglyDemoted,
         Self::TooFewCopies,
+        Self::NeedlessMove,
         Self::Flapping,
         Self::NotBack,
         Self::Growth,
@@ -513,6 +516,10 @@ impl Rule {
                 "too few copies",
                 "A demoted node leaves min ISR, two replicas and a majority of them in sync. \
                  Otherwise one more failure takes acknowledged records.",
+            ),
+            Self::NeedlessMove => (
+                "needless move",
+                "The controller moves replicas by itself only after a fault, to healthy nodes, and not back to one that they have left.",
             ),
             Self::Flapping => (
                 "flapping",

@@ -331,6 +331,7 @@ impl Host {
     pub(super) fn tell_of_space(&mut self, stage: &mut Stage, full: bool) {
         let moment = self.moment(stage);
         if let State::Up(node) = &mut self.state {
+            node.load.is_full = full;
             // So little that coordinators use it up in some runs.
             let allowed_bytes = 4 << 10;
             let free = match full {

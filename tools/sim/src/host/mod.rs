@@ -11,6 +11,7 @@ mod levels;
 mod life;
 mod links;
 mod listeners;
+mod load;
 mod logs;
 mod mail;
 mod memory;

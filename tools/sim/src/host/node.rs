@@ -13,6 +13,7 @@ use chronik_node::{
 use super::journal::Journal;
 use super::levels::Marks;
 use super::links::Links;
+use super::load::LoadWatch;
 use super::mail::{Class, Delays, Mail};
 use super::memory::{MemoryNews, Standstill};
 use super::pool::Pool;
@@ -81,6 +82,7 @@ pub(super) struct Node {
     pub(super) time: Option<TimeRange>,
     pub(super) journal: Journal,
     pub(super) pool: Pool,
+    pub(super) load: LoadWatch,
     pub(super) volume: Option<Volume>,
     pub(super) sockets: ClientSockets,
     pub(super) delays: Delays,
@@ -148,6 +150,7 @@ impl Node {
             time: None,
             journal: Journal::new(started.ring, setup.brokers > 1),
             pool: Pool::default(),
+            load: LoadWatch::new(setup.brokers > 3),
             volume: setup.pace.throughput.map(|it| Volume::new(it, broker)),
             sockets: ClientSockets::new(frontends, limits),
             delays,

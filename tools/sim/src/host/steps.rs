@@ -40,7 +40,12 @@ impl Node {
         } else {
             None
         };
+        let is_member = self.quorum.raft_members().len() > 1;
+        let reports = is_member && matches!(input, QuorumInput::Tick);
         self.quorum.step(moment.now, input, &mut out);
+        if reports && let Some(load) = self.load.look(moment.now.mono, &self.shards) {
+            self.quorum.step(moment.now, load, &mut out);
+        }
         let verdict = stage.watch.after_quorum_step(&QuorumStep {
             broker: moment.broker,
             term: self.quorum.term(),

@@ -156,6 +156,8 @@ pub(super) fn setup(seed: Seed, brokers: u16, replicas: u16) -> Setup {
         ..Setup::draw(seed, 0)
     };
     setup.set("default.replication.factor", replicas);
+    // These runs are held to promises about the replicas that they begin with.
+    setup.set("chronik.balance.mode", "off");
     setup
 }
 

@@ -8,25 +8,22 @@ use std::time::Duration;
 
 use chronik_admin::configs::entries;
 use chronik_admin::groups::TopicSelection;
+use chronik_admin::layout::{Layout, Moves, Node, Place};
 use chronik_admin::topics::tiers;
-use chronik_client::calls::{self, ConfigResource, Election, PartitionName};
-use chronik_client::{
-    Client, ClientError, ClientResult, IfMissing, OrRefused, Retry, Target, plain,
-};
+use chronik_client::calls::{self, ConfigResource, Election};
+use chronik_client::{Client, ClientError, ClientResult, OrRefused, Retry, Target, plain};
 use chronik_model::tier::Head;
 use chronik_model::{ErrorCode, IntoBTree, NodeId};
 use chronik_status::examine_rights;
 
-use super::layout::{Layout, Node, Place, Placed};
-use super::plan::Moves;
-use super::progress::{Progress, Sizes};
+use super::progress::Progress;
 
 const CORDON: &str = "cordoned.log.dirs";
 /// A request is tried for this long, or for `--timeout` if that is more.
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The records of one request have to fit in one entry of the metadata log.
 const PARTITIONS_PER_REQUEST: usize = 1_000;
-/// Each move opens and deletes logs, and may elect a leader. Producers would wait behind thousands that begin at once.
+/// A move that copies nothing takes effect at once, and may elect a leader. Producers would wait behind thousands of those.
 const MOVES_AT_ONCE: usize = 200;
 
 /// The client of the placement commands.
@@ -63,23 +60,62 @@ impl<'a> Admin<'a> {
     }
 
     pub(super) fn layout(&mut self) -> ClientResult<Layout> {
-        let (mut nodes, partitions) =
-            self.attempt(|client, to| Ok((nodes(client, to.clone())?, partitions(client, to)?)))?;
-        for (id, node) in &mut nodes {
+        let mut layout = self.attempt(|client, to| {
+            let nodes = nodes(client, to.clone())?;
+            Layout::read(client, &to, nodes)
+        })?;
+        for (id, node) in &mut layout.nodes {
             node.is_cordoned = node
                 .is_cordoned
                 .map(|it| it && !self.assumed_open.contains(id));
         }
-        Ok(Layout { nodes, partitions })
+        Ok(layout)
     }
 
-    /// The layout, and the partitions in it that are selected; without a selection, all.
+    /// The layout with the sizes and disks that the nodes tell at the first attempt.
+    pub(super) fn weigh(&mut self, mut layout: Layout) -> Layout {
+        let status = self.client.status().ok().flatten();
+        layout.weigh(self.client, status.as_ref());
+        layout
+    }
+
+    /// Adds the traffic if the controller tells it at the first attempt. A new one does not.
+    pub(super) fn add_rates(&mut self, layout: &mut Layout) {
+        let to = self.asked.map_or(Target::Any, Target::Broker);
+        if let Ok(Ok(rates)) = self.client.call(to, &calls::partition_rates()) {
+            layout.set_rates(rates);
+        }
+    }
+
+    /// The layout for a plan that can do without the traffic.
+    pub(super) fn weighed_layout(&mut self) -> ClientResult<Layout> {
+        let mut layout = self.layout()?;
+        self.add_rates(&mut layout);
+        Ok(self.weigh(layout))
+    }
+
+    /// The layout for a plan that would undo an earlier one without the traffic.
+    pub(super) fn measured_layout(&mut self) -> ClientResult<Layout> {
+        let rates = self.attempt(|client, to| {
+            let rates = client.call(to, &calls::partition_rates())?;
+            rates.or_refused("measure the traffic")
+        })?;
+        let mut layout = self.layout()?;
+        layout.set_rates(rates);
+        Ok(self.weigh(layout))
+    }
+
+    pub(super) fn rack_risks(&mut self, layout: &Layout, moves: &Moves) -> Vec<String> {
+        layout.rack_risks(self.client, moves.iter())
+    }
+
+    /// The layout with its sizes, and the partitions in it that are selected; without a selection, all.
     pub(super) fn select(
         &mut self,
         topics: &[TopicSelection],
     ) -> ClientResult<(Layout, Vec<Place>)> {
         let named = TopicSelection::resolve(self.client, topics)?;
-        let named: BTreeSet<_> = named.into_iter().map(place).into_btree();
+        let named: BTreeSet<_> = named.into_iter().map(Place::from).into_btree();
         // The node that is asked may learn of a new partition a moment later.
         let lacks_one = |it: &Layout| named.iter().any(|at| !it.partitions.contains_key(at));
         let retry = Retry::within(self.client.timeout());
@@ -88,20 +124,7 @@ impl<'a> Admin<'a> {
             |_| self.layout(),
         )?;
         let places = layout.places(|it, _| topics.is_empty() || named.contains(it));
-        Ok((layout, places))
-    }
-
-    /// The sizes that the nodes tell at the first attempt.
-    pub(super) fn sizes(&mut self, layout: &Layout) -> Sizes {
-        let call = calls::describe_log_dirs(None);
-        let mut sizes = Sizes::new();
-        for node in layout.nodes.keys().filter(|it| layout.is_live(**it)) {
-            if let Ok(Ok(directories)) = self.client.call(Target::Broker(*node), &call) {
-                let all = directories.into_iter().flat_map(|it| it.sizes);
-                sizes.extend(all.map(|(name, bytes)| ((*node, place(name)), bytes)));
-            }
-        }
-        sizes
+        Ok((self.weigh(layout), places))
     }
 
     /// What `doctor` says of nodes that `super.users` lacks, as far as the cluster tells at the first attempt.
@@ -179,7 +202,7 @@ impl<'a> Admin<'a> {
                 (answers.into_iter()).try_for_each(|(name, answer)| match answer {
                     Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(()),
                     Err(error) if error.is(ErrorCode::NoReassignmentInProgress) => Ok(()),
-                    answer => answer.or_refused(format_args!("move {}", place(name))),
+                    answer => answer.or_refused(format_args!("move {}", Place::from(name))),
                 })
             })?;
         }
@@ -248,6 +271,7 @@ fn nodes(client: &mut Client, to: Target) -> ClientResult<BTreeMap<NodeId, Node>
                 rack,
                 is_live,
                 is_cordoned,
+                ..Node::default()
             },
         );
     }
@@ -263,47 +287,9 @@ fn is_cordoned(client: &mut Client, node: NodeId) -> ClientResult<bool> {
         .any(|list| !list.trim().is_empty()))
 }
 
-/// Metadata does not tell which replicas come and go. The moves are listed before and after it, so that none is missed which
-/// ends or begins in between.
-fn partitions(client: &mut Client, to: Target) -> ClientResult<BTreeMap<Place, Placed>> {
-    let list = |client: &mut Client| {
-        let moves = client.call(to.clone(), &calls::list_reassignments())?;
-        moves.or_refused("list the moves")
-    };
-    let before = list(client)?;
-    let metadata = client.call(to.clone(), &calls::metadata(None, IfMissing::Fail))?;
-    let mut partitions = BTreeMap::new();
-    for topic in metadata.topics {
-        for partition in topic.partitions {
-            let placed = Placed {
-                leader: partition.leader,
-                replicas: partition.replicas,
-                isr: partition.isr,
-                ..Placed::default()
-            };
-            partitions.insert(place((topic.name.clone(), partition.index)), placed);
-        }
-    }
-    for (name, moving) in before.into_iter().chain(list(client)?) {
-        if let Some(placed) = partitions.get_mut(&place(name)) {
-            placed.replicas = moving.replicas;
-            placed.adding = moving.adding;
-            placed.removing = moving.removing;
-        }
-    }
-    Ok(partitions)
-}
-
 fn may_pass(error: &ClientError) -> bool {
     // `Usage` is the client's word for a node that has just left the metadata.
     matches!(error, ClientError::TimedOut { .. } | ClientError::Usage(_))
         || error.is_nobody()
         || error.is_retriable()
-}
-
-fn place((topic, index): PartitionName) -> Place {
-    Place {
-        topic: topic.to_string(),
-        index: index.0,
-    }
 }

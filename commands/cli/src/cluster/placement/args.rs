@@ -59,7 +59,7 @@ pub enum PlacementCommand {
         #[command(flatten)]
         nodes: Nodes,
     },
-    /// Spread replicas and leaders evenly over racks and nodes.
+    /// Spread replicas over racks, and even out the bytes and the traffic of the nodes.
     Balance {
         #[command(flatten)]
         pace: Pace,

@@ -1,14 +1,15 @@
 //! The commands about chosen partitions: their list, their replicas and their leaders.
 
 use chronik_admin::groups::TopicSelection;
+use chronik_admin::layout::{Layout, Moves, Place, Placed, Plan, name_nodes, name_places};
 use chronik_client::calls::Election;
 use chronik_client::{Client, ClientError, ClientResult};
 use chronik_model::{IntoBTree, NodeId, TopicName};
+use chronik_planner::Goal;
 
 use super::args::{ElectArgs, PartitionsArgs, ReassignArgs, Reassigning};
-use super::layout::{Layout, Place, Placed, name_nodes, name_places};
-use super::plan::{self, Moves};
-use super::{Work, ids, preview};
+use super::review::{misfit, preview};
+use super::{Work, ids};
 use crate::output::Output;
 use crate::table::Table;
 
@@ -21,13 +22,16 @@ pub(crate) fn set_replication_factor(
 ) -> ClientResult<Output> {
     let topics = Vec::from_iter(topics.iter().map(TopicSelection::whole));
     let mut work = Work::new(client, None)?;
-    let (layout, places) = work.admin.select(&topics)?;
-    let moves = plan::resize(&layout, &places, factor).map_err(|place| {
-        ClientError::Usage(format!(
-            "too few nodes can take {factor} replicas of {place}. Start, add or uncordon one first"
-        ))
-    })?;
-    work.carry_out(&layout, &moves, manner)
+    let (mut layout, places) = work.admin.select(&topics)?;
+    work.admin.add_rates(&mut layout);
+    let factors = layout.numbered(|it| places.binary_search(it).ok().map(|_| factor));
+    let plan = layout.plan(Goal::Resize(&factors));
+    if let Some((place, _)) = plan.moves.iter().find(|it| it.1.len() != factor) {
+        return Err(ClientError::Usage(format!(
+            "too few nodes can take {factor} replicas of {place}, as those that are down, cordoned or demoted take none. Start, add or uncordon one first"
+        )));
+    }
+    work.carry_out(&layout, &plan, manner)
 }
 
 impl Work<'_> {
@@ -41,30 +45,33 @@ impl Work<'_> {
                 && (!args.unavailable || it.leader.is_none())
                 && (!args.moving || it.is_moving())
         });
-        Ok(self.list(&layout, &places))
+        Ok(list(&layout, &places))
     }
 
     pub(super) fn reassign(&mut self, args: &ReassignArgs) -> ClientResult<Output> {
-        let (layout, mut places) = self.admin.select(&args.topics)?;
+        let (mut layout, mut places) = self.admin.select(&args.topics)?;
         layout.check_members(&args.to)?;
+        self.admin.add_rates(&mut layout);
         if (1..args.to.len()).any(|at| args.to[..at].contains(&args.to[at])) {
             return Err(ClientError::Usage("--to names a node twice".to_owned()));
         }
         places.retain(|it| !args.cancel || layout.partitions[it].is_moving());
-        let mut moves: Moves = places
-            .into_iter()
-            .map(|it| (it, args.to.clone()))
-            .into_btree();
+        let targets = layout.numbered(|it| {
+            places.binary_search(it).ok()?;
+            Some(match args.cancel {
+                true => layout.partitions[it].origin(),
+                false => args.to.clone(),
+            })
+        });
+        let plan = layout.plan(Goal::Assign(&targets));
         if !args.cancel {
-            return self.carry_out(&layout, &moves, args.manner);
+            return self.carry_out(&layout, &plan, args.manner);
         }
         if !args.manner.pace.dry_run {
-            self.admin.reassign(&layout, &moves, None)?;
+            let cancelled: Moves = places.into_iter().map(|it| (it, Vec::new())).into_btree();
+            self.admin.reassign(&layout, &cancelled, None)?;
         }
-        for (place, target) in &mut moves {
-            *target = layout.partitions[place].origin();
-        }
-        Ok(preview(&layout, &moves).ended(args.manner.pace.dry_run))
+        Ok(preview(&layout, &plan).ended(args.manner.pace.dry_run))
     }
 
     pub(super) fn elect(&mut self, args: &ElectArgs) -> ClientResult<Output> {
@@ -76,11 +83,11 @@ impl Work<'_> {
         places.retain(|it| is_due(&layout.partitions[it]));
         let is_meant = |it: &Place| places.binary_search(it).is_ok();
         match (args.dry_run, args.accept_data_loss) {
-            (true, _) => return Ok(self.list(&layout, &places).ended(true)),
+            (true, _) => return Ok(list(&layout, &places).ended(true)),
             (false, true) => self.admin.elect(Election::Unclean, &places)?,
             (false, false) => self.elect_preferred(&layout, is_meant)?,
         }
-        let layout = self.admin.layout()?;
+        let layout = self.admin.layout().map(|it| self.admin.weigh(it))?;
         let left = layout.places(|place, it| is_meant(place) && is_due(it));
         let failure = left.first().map(|_| {
             let what = format!("elect a leader of {}", name_places(&left));
@@ -93,18 +100,21 @@ impl Work<'_> {
             ClientError::cannot(what, "no candidate is ready").advising(next)
         });
         let shown = layout.places(|place, _| is_meant(place));
-        Ok(self.list(&layout, &shown).failing(failure))
+        Ok(list(&layout, &shown).failing(failure))
     }
 
     /// Makes the moves, waits for their end, and lets the first replicas lead.
     fn carry_out(
         &mut self,
         layout: &Layout,
-        moves: &Moves,
+        plan: &Plan,
         manner: Reassigning,
     ) -> ClientResult<Output> {
+        let moves = &plan.moves;
         check(layout, moves, manner)?;
+        self.warn_of_racks(layout, plan);
         if !manner.pace.dry_run {
+            misfit(plan).map_or(Ok(()), Err)?;
             self.admin.reassign(layout, moves, manner.pace.throttle)?;
             let now = self.wait(|place, _| moves.contains_key(place), &[])?;
             let left = now.places(|at, it| moves.get(at).is_some_and(|to| *to != it.replicas));
@@ -117,36 +127,40 @@ impl Work<'_> {
             }
             self.elect_preferred(&now, |place| moves.contains_key(place))?;
         }
-        Ok(preview(layout, moves).ended(manner.pace.dry_run))
+        let output = preview(layout, plan).ended(manner.pace.dry_run);
+        Ok(output.failing(misfit(plan)))
     }
+}
 
-    fn list(&mut self, layout: &Layout, places: &[Place]) -> Output {
-        let (sizes, all) = (self.admin.sizes(layout), &layout.partitions);
-        let bytes = |place: &Place| {
-            let size = |node: &NodeId| sizes.get(&(*node, place.clone()));
-            Vec::from_iter(all[place].replicas.iter().map(size))
-        };
-        Table::new(places)
-            .column("topic", |it| &it.topic)
-            .column("partition", |it| it.index)
-            .column("leader", |it| all[it].leader.map(|node| node.0))
-            .column("replicas", |it| ids(&all[it].replicas))
-            .column("isr", |it| ids(&all[it].isr))
-            .column("adding", |it| ids(&all[it].adding))
-            .column("removing", |it| ids(&all[it].removing))
-            .column("bytes", bytes)
-            .into()
-    }
+fn list(layout: &Layout, places: &[Place]) -> Output {
+    let all = &layout.partitions;
+    let bytes = |it: &Placed| Vec::from_iter(it.replicas.iter().map(|node| it.size_on(*node)));
+    Table::new(places)
+        .column("topic", |it| &it.topic)
+        .column("partition", |it| it.index)
+        .column("leader", |it| all[it].leader.map(|node| node.0))
+        .column("replicas", |it| ids(&all[it].replicas))
+        .column("isr", |it| ids(&all[it].isr))
+        .column("adding", |it| ids(&all[it].adding))
+        .column("removing", |it| ids(&all[it].removing))
+        .column("bytes", |it| bytes(&all[it]))
+        .into()
 }
 
 /// Refuses moves that would not end, or that lower a replication factor unasked.
 fn check(layout: &Layout, moves: &Moves, manner: Reassigning) -> ClientResult<()> {
     let open = layout.open_nodes(&[]);
+    let is_demoted = |id: &&NodeId| layout.nodes.get(id).is_some_and(|it| it.is_demoted);
     for (place, target) in moves {
         let (placed, mut closed) = (&layout.partitions[place], target.clone());
         closed.retain(|it| !open.contains(it) && !placed.replicas.contains(it));
         let why = if placed.leader.is_none() {
             "has no leader. Start its nodes first".to_owned()
+        } else if let Some(node) = closed.iter().find(is_demoted) {
+            format!(
+                "can not move to node {}, which is demoted: see cluster status",
+                node.0
+            )
         } else if !closed.is_empty() {
             format!("can not move to {}: down or cordoned", name_nodes(&closed))
         } else if target.len() < placed.origin().len() && !manner.accept_fewer_replicas {

@@ -1,21 +1,18 @@
 //! What a command says while it waits. The lines go to standard error, as standard output has the result.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use chronik_admin::layout::{Layout, Place, name_nodes, name_places};
 use chronik_model::NodeId;
-
-use super::layout::{Layout, Place, name_nodes, name_places};
+use chronik_planner::Goal;
 
 /// The time between two looks at the cluster.
 const PAUSE: Duration = Duration::from_millis(250);
 /// The least time between two lines of progress.
 const LINE_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Bytes of each replica, as far as the nodes tell.
-pub(super) type Sizes = BTreeMap<(NodeId, Place), u64>;
 
 #[derive(Debug, Default)]
 pub(super) struct Progress {
@@ -47,11 +44,11 @@ impl Progress {
 }
 
 /// What is left of the moves of these partitions, and which nodes hold them up.
-pub(super) fn describe(layout: &Layout, moving: &[Place], sizes: &Sizes) -> String {
+pub(super) fn describe(layout: &Layout, moving: &[Place]) -> String {
     let (mut left_bytes, mut down) = (0_u64, BTreeSet::new());
     for place in moving {
         let placed = &layout.partitions[place];
-        let size = |node: NodeId| *sizes.get(&(node, place.clone())).unwrap_or(&0);
+        let size = |node: NodeId| placed.size_on(node).unwrap_or(0);
         for node in placed
             .target()
             .into_iter()
@@ -66,9 +63,15 @@ pub(super) fn describe(layout: &Layout, moving: &[Place], sizes: &Sizes) -> Stri
         down.extend(awaited.into_iter().filter(|it| !layout.is_live(*it)));
     }
     let left_mib = left_bytes as f64 / f64::from(1 << 20);
-    let line = format!("moving {}: {left_mib:.1} MiB to copy", name_places(moving));
-    if down.is_empty() {
-        return line;
+    let mut line = format!("moving {}: {left_mib:.1} MiB to copy", name_places(moving));
+    if !down.is_empty() {
+        line += &format!("; down: {}", name_nodes(&Vec::from_iter(down)));
     }
-    format!("{line}; down: {}", name_nodes(&Vec::from_iter(down)))
+    let mut shortages = layout.plan(Goal::Assign(&[])).shortages;
+    shortages.retain(|it| it.places.iter().any(|it| moving.binary_search(it).is_ok()));
+    if !shortages.is_empty() {
+        let why = Vec::from_iter(shortages.iter().map(ToString::to_string)).join(", and ");
+        line += &format!("; paused, as {why}. Free space there, or run: cluster reassign --cancel");
+    }
+    line
 }

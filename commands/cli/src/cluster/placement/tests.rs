@@ -1,8 +1,8 @@
-//! Plans and their costs.
+//! The costs of plans.
 
+use chronik_admin::layout::{Moves, Node};
 use chronik_client::parse_rate;
 
-use super::layout::Node;
 use super::*;
 
 fn ids(nodes: &[i32]) -> Vec<NodeId> {
@@ -21,6 +21,7 @@ fn layout(racks: &str, partitions: &[&[i32]]) -> Layout {
                 rack,
                 is_live,
                 is_cordoned: is_live.then_some(false),
+                ..Node::default()
             },
         );
     }
@@ -52,38 +53,6 @@ fn text(moves: &Moves) -> String {
 }
 
 #[test]
-fn new_nodes_get_their_share_and_a_second_plan_is_empty() {
-    let mut layout = layout("aaaaa", &[&[1, 2, 3][..]; 30]);
-    for (place, target) in plan::balance(&layout) {
-        layout.partitions.get_mut(&place).unwrap().replicas = target;
-    }
-    for node in layout.nodes.keys() {
-        let replicas = layout.places(|_, it| it.replicas.contains(node)).len();
-        let leaders = layout.places(|_, it| it.replicas[0] == *node).len();
-        assert_eq!((replicas, leaders), (18, 6), "{node:?}");
-    }
-    assert_eq!(text(&plan::balance(&layout)), "");
-}
-
-#[test]
-fn racks_count_before_numbers() {
-    let moves = plan::balance(&layout("aaab", &[&[1, 2][..]; 6]));
-    assert_eq!(
-        moves.values().filter(|it| it.contains(&NodeId(4))).count(),
-        6
-    );
-    let layout = layout("abab", &[&[1, 2], &[2, 1], &[4]]);
-    assert_eq!(
-        text(&plan::evacuate(&layout, &ids(&[2]), None).moves),
-        "14 41"
-    );
-    assert_eq!(
-        text(&plan::evacuate(&layout, &ids(&[2]), Some(NodeId(3))).moves),
-        "13 31"
-    );
-}
-
-#[test]
 fn a_removal_names_its_cost() {
     let check = |racks, replicas: &[i32], leaving: &[i32], expected: &str| {
         let (layout, leaving) = (layout(racks, &[replicas]), ids(leaving));
@@ -91,8 +60,9 @@ fn a_removal_names_its_cost() {
             accept_fewer_replicas: false,
             accept_data_loss: false,
         };
-        let plan = plan::evacuate(&layout, &leaving, None);
-        let said = check_costs(&layout, &leaving, &plan, &[], costs)
+        let plan = layout.plan(Goal::Drain(&leaving, None));
+        let losses = Losses::of(&layout, &leaving, &plan);
+        let said = check_costs(&layout, &leaving, (&plan, &losses), &[], costs)
             .map_or_else(|it| it.to_string(), |()| text(&plan.moves));
         assert!(said.contains(expected), "{said}");
     };
@@ -115,23 +85,12 @@ fn a_move_to_dead_nodes_is_given_up_at_no_cost() {
         .partitions
         .values_mut()
         .for_each(|it| it.adding = ids(&[2, 3]));
-    let plan = plan::evacuate(&layout, &ids(&[2]), None);
+    let plan = layout.plan(Goal::Drain(&ids(&[2]), None));
+    let losses = Losses::of(&layout, &ids(&[2]), &plan);
     assert_eq!(
-        (text(&plan.moves), plan.fewer, plan.lost),
+        (text(&plan.moves), losses.fewer, losses.lost),
         ("1".into(), vec![], vec![])
     );
-}
-
-#[test]
-fn leaders_go_to_replicas_in_sync() {
-    let demoted = |racks| {
-        plan::demote(&layout(racks, &[&[1, 2, 3][..]; 2]), &ids(&[1]))
-            .map(|it| text(&it))
-            .ok()
-    };
-    assert_eq!(demoted("aaa").as_deref(), Some("231 321"));
-    assert_eq!(demoted("aAa").as_deref(), Some("321 321"));
-    assert_eq!(demoted("aAA"), None);
 }
 
 #[test]
@@ -143,19 +102,4 @@ fn rates_have_binary_units() {
     for bad in ["", "0", "-1", "M", "1.5M", "1MBit", "99999999999G"] {
         assert!(parse_rate(bad).is_err(), "{bad}");
     }
-}
-
-#[test]
-fn another_replication_factor_keeps_the_leader_and_spreads_over_racks() {
-    let check = |racks, replicas: &[i32], factor, expected: Option<&[i32]>| {
-        let layout = layout(racks, &[replicas]);
-        let moves = plan::resize(&layout, &layout.places(|_, _| true), factor);
-        let target = moves.ok().and_then(|it| it.into_values().next());
-        assert_eq!(target, expected.map(ids), "{racks} {replicas:?}");
-    };
-    check("aabbc", &[1], 3, Some(&[1, 3, 5]));
-    check("aab", &[1, 2, 3], 2, Some(&[1, 3]));
-    check("aaB", &[1, 3, 2], 2, Some(&[1, 2]));
-    check("Aab", &[1, 2, 3], 1, Some(&[2]));
-    check("abC", &[1], 3, None);
 }

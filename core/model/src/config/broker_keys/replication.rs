@@ -1,6 +1,6 @@
 //! Replicas, leaders and quotas.
 
-use crate::config::key::{ANY, at_least, config_keys};
+use crate::config::key::{ANY, Validator, at_least, config_keys};
 
 config_keys! { REPLICATION:
     "alter.log.dirs.replication.quota.window.num" Int ["11"] at_least(1), ReadOnly AcceptedNoEffect
@@ -9,6 +9,8 @@ config_keys! { REPLICATION:
         "Seconds in one window of that quota.";
     "auto.leader.rebalance.enable" Boolean ["true"] ANY, ClusterWide Honoured
         "Moves leadership back to the preferred replicas at intervals.";
+    "chronik.balance.mode" String ["relieve"] Validator::OneOfIgnoreCase(&["off", "relieve", "even"]), ClusterWide Honoured
+        "What the controller moves by itself: nothing, replicas off a node that fills, or also whatever keeps bytes and traffic even.";
     "chronik.slow.node.detection.enable" Boolean ["true"] ANY, ClusterWide Honoured
         "Demotes a node while it is much slower than the others, or while its disk is full.";
     "default.replication.factor" Int ["1"] at_least(1), ClusterWide Honoured(NewTopics)

@@ -1,65 +1,98 @@
 //! The nodes of a cluster and the replicas on them, at one moment.
 
+mod plans;
+mod racks;
+mod read;
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::fmt;
 
 use chronik_client::{ClientError, ClientResult, plain};
-use chronik_model::NodeId;
+use chronik_model::load::{Disk, Rates};
+use chronik_model::{NodeId, TopicPartition};
+
+pub use plans::{Moves, Plan, Shortage};
+pub(crate) use read::disk_of;
 
 /// Which node holds which replica.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Layout {
-    pub(super) nodes: BTreeMap<NodeId, Node>,
-    pub(super) partitions: BTreeMap<Place, Placed>,
+pub struct Layout {
+    /// The brokers.
+    pub nodes: BTreeMap<NodeId, Node>,
+    /// Those that the client may see.
+    pub partitions: BTreeMap<Place, Placed>,
 }
 
-#[derive(Debug, Clone)]
-pub(super) struct Node {
-    pub(super) rack: Option<String>,
-    pub(super) is_live: bool,
+/// A broker.
+#[derive(Debug, Clone, Default)]
+pub struct Node {
+    /// `broker.rack`.
+    pub rack: Option<String>,
+    /// It is not fenced.
+    pub is_live: bool,
     /// `None` for a node that is down: only the node itself tells.
-    pub(super) is_cordoned: Option<bool>,
+    pub is_cordoned: Option<bool>,
+    /// Known after [`Layout::weigh`].
+    pub is_demoted: bool,
+    /// The same.
+    pub disk: Option<Disk>,
 }
 
 /// A partition by name.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place {
-    pub(super) topic: String,
-    pub(super) index: i32,
+pub struct Place {
+    /// Its topic.
+    pub topic: String,
+    /// Its number there.
+    pub index: i32,
 }
 
 /// Where a partition lives.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Placed {
-    pub(super) leader: Option<NodeId>,
+pub struct Placed {
+    /// Its identity.
+    pub id: Option<TopicPartition>,
+    /// Its leader.
+    pub leader: Option<NodeId>,
     /// With those that are being added and removed.
-    pub(super) replicas: Vec<NodeId>,
-    pub(super) isr: Vec<NodeId>,
-    pub(super) adding: Vec<NodeId>,
-    pub(super) removing: Vec<NodeId>,
+    pub replicas: Vec<NodeId>,
+    /// Those in sync.
+    pub isr: Vec<NodeId>,
+    /// Those that a move adds.
+    pub adding: Vec<NodeId>,
+    /// Those that it removes.
+    pub removing: Vec<NodeId>,
+    /// The bytes of its replicas, after [`Layout::weigh`].
+    pub sizes: Vec<(NodeId, u64)>,
+    /// Its traffic, after [`Layout::set_rates`].
+    pub rates: Rates,
 }
 
 impl Layout {
-    pub(super) fn is_live(&self, node: NodeId) -> bool {
+    /// Whether the node is a broker, and not fenced.
+    pub fn is_live(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(|it| it.is_live)
     }
 
     /// The nodes that can take replicas, without the `leaving` ones.
-    pub(super) fn open_nodes(&self, leaving: &[NodeId]) -> Vec<NodeId> {
-        let open = self
-            .nodes
-            .iter()
-            .filter(|(id, it)| it.is_cordoned == Some(false) && !leaving.contains(id));
+    pub fn open_nodes(&self, leaving: &[NodeId]) -> Vec<NodeId> {
+        let open = self.nodes.iter().filter(|(id, it)| {
+            it.is_cordoned == Some(false) && !it.is_demoted && !leaving.contains(id)
+        });
         open.map(|(id, _)| *id).collect()
     }
 
-    pub(super) fn moving(&self) -> impl Iterator<Item = (&Place, &Placed)> {
+    /// The partitions that move.
+    pub fn moving(&self) -> impl Iterator<Item = (&Place, &Placed)> {
         self.partitions
             .iter()
             .filter(|(_, placed)| placed.is_moving())
     }
 
-    pub(super) fn places(&self, holds: impl Fn(&Place, &Placed) -> bool) -> Vec<Place> {
+    /// The partitions of which something holds.
+    pub fn places(&self, holds: impl Fn(&Place, &Placed) -> bool) -> Vec<Place> {
         let found = self
             .partitions
             .iter()
@@ -67,7 +100,11 @@ impl Layout {
         found.map(|(place, _)| place.clone()).collect()
     }
 
-    pub(super) fn check_members(&self, nodes: &[NodeId]) -> ClientResult<()> {
+    /// Refuses nodes that are no brokers of the cluster.
+    ///
+    /// # Errors
+    /// [`ClientError::Usage`].
+    pub fn check_members(&self, nodes: &[NodeId]) -> ClientResult<()> {
         let Some(stranger) = nodes.iter().find(|it| !self.nodes.contains_key(it)) else {
             return Ok(());
         };
@@ -82,7 +119,7 @@ impl Layout {
 
 impl Placed {
     /// The replicas once the move has ended, if there is one.
-    pub(super) fn target(&self) -> Vec<NodeId> {
+    pub fn target(&self) -> Vec<NodeId> {
         self.replicas
             .iter()
             .copied()
@@ -91,22 +128,34 @@ impl Placed {
     }
 
     /// The replicas before the move, if there is one.
-    pub(super) fn origin(&self) -> Vec<NodeId> {
+    pub fn origin(&self) -> Vec<NodeId> {
         let all = self.replicas.iter().copied();
         all.filter(|it| !self.adding.contains(it)).collect()
     }
 
-    pub(super) const fn is_moving(&self) -> bool {
+    /// The bytes of one replica, if its node has told them.
+    pub fn size_on(&self, node: NodeId) -> Option<u64> {
+        Some(self.sizes.iter().find(|it| it.0 == node)?.1)
+    }
+
+    /// What a new replica has to copy: the bytes of the leader, or else of the largest replica.
+    pub fn bytes(&self) -> u64 {
+        let of_leader = self.leader.and_then(|it| self.size_on(it));
+        of_leader.unwrap_or_else(|| self.sizes.iter().map(|it| it.1).fold(0, u64::max))
+    }
+
+    /// Whether it is being reassigned.
+    pub const fn is_moving(&self) -> bool {
         !self.adding.is_empty() || !self.removing.is_empty()
     }
 
     /// Whether one of the nodes has a replica.
-    pub(super) fn is_on(&self, nodes: &[NodeId]) -> bool {
+    pub fn is_on(&self, nodes: &[NodeId]) -> bool {
         self.replicas.iter().any(|it| nodes.contains(it))
     }
 
     /// Whether the first replica could lead, and does not.
-    pub(super) fn is_displaced(&self) -> bool {
+    pub fn is_displaced(&self) -> bool {
         self.replicas
             .first()
             .is_some_and(|it| self.leader != Some(*it) && self.isr.contains(it))
@@ -120,7 +169,7 @@ impl fmt::Display for Place {
 }
 
 /// "node 1", or "nodes 1, 2".
-pub(super) fn name_nodes(nodes: &[NodeId]) -> String {
+pub fn name_nodes(nodes: &[NodeId]) -> String {
     let ids: Vec<_> = nodes.iter().map(|node| node.0.to_string()).collect();
     format!(
         "{} {}",
@@ -130,7 +179,7 @@ pub(super) fn name_nodes(nodes: &[NodeId]) -> String {
 }
 
 /// One partition by its name; several by their number and their first topics.
-pub(super) fn name_places(places: &[Place]) -> String {
+pub fn name_places(places: &[Place]) -> String {
     const NAMED_TOPICS: usize = 5;
     if let [only] = places {
         return only.to_string();
