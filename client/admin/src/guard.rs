@@ -93,7 +93,7 @@ impl Losses {
         for name in allowed {
             leaders.insert(name, leaders_of([&client.topic(name, IfMissing::Fail)?]));
         }
-        let all = leaders.values().cloned().flatten().into_btree();
+        let all = leaders.values().flat_map(Clone::clone).into_btree();
         let logs = Brokers::default().logs_with_retries(client, &all);
         let losses = names.iter().zip(reasons).map(|(name, reasons)| {
             let has_records =

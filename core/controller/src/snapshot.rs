@@ -118,21 +118,7 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
     if let Some(restart_lock) = image.restart_lock {
         write(MetadataRecord::Turn(restart_lock));
     }
-    for (node_id, configs) in &image.broker_configs {
-        write_configs(&ConfigTarget::Broker(*node_id), configs, &mut write);
-    }
-    for (group_id, configs) in image.groups_with_configs() {
-        let target = ConfigTarget::Group(group_id.clone());
-        write_configs(&target, configs, &mut write);
-    }
-    for (name, configs) in image.subscriptions() {
-        let target = ConfigTarget::Subscription(name.clone());
-        write_configs(&target, configs, &mut write);
-    }
-    for team in image.teams().iter() {
-        let target = ConfigTarget::Team(team.name.clone());
-        write_configs(&target, &team.settings, &mut write);
-    }
+    write_other_configs(image, &mut write);
     for topic in image.topics() {
         write_topic(topic, &mut write);
         write_table(image, topic, &mut write);
@@ -165,6 +151,25 @@ fn write_records(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
         node_id: NO_NODE,
         next_producer_id: image.next_producer_id().max(ProducerId(0)),
     });
+}
+
+/// The settings of all but topics.
+fn write_other_configs(image: &MetadataImage, mut write: impl FnMut(MetadataRecord)) {
+    for (node_id, configs) in &image.broker_configs {
+        write_configs(&ConfigTarget::Broker(*node_id), configs, &mut write);
+    }
+    for (group_id, configs) in image.groups_with_configs() {
+        let target = ConfigTarget::Group(group_id.clone());
+        write_configs(&target, configs, &mut write);
+    }
+    for (name, configs) in image.subscriptions() {
+        let target = ConfigTarget::Subscription(name.clone());
+        write_configs(&target, configs, &mut write);
+    }
+    for team in image.teams().iter() {
+        let target = ConfigTarget::Team(team.name.clone());
+        write_configs(&target, &team.settings, &mut write);
+    }
 }
 
 fn broker_record(broker: &BrokerImage) -> BrokerRegistered {

@@ -200,11 +200,8 @@ impl Quorum {
             QuorumInput::HandedOver(shard) => self.member().handed_over(shard),
             QuorumInput::Asked(ticket, request) => self.relay_for_node(now, ticket, request, out),
             QuorumInput::Answered(number, answered) => {
-                let lost = (
-                    ControllerReply::NotController { leader: None },
-                    Offset::ZERO,
-                );
-                let (reply, offset) = answered.unwrap_or(lost);
+                let lost = ControllerReply::NotController { leader: None };
+                let (reply, offset) = answered.unwrap_or((lost, Offset::ZERO));
                 self.reply(number, reply, offset, out);
             }
             QuorumInput::Persisted(sequence) => {

@@ -76,8 +76,11 @@ impl From<ResponseInParts> for axum::response::Response {
 struct PartsBody {
     unsent: Bytes,
     rest: Option<Box<Parts>>,
-    making: Option<JoinHandle<(Option<Vec<u8>>, Box<Parts>)>>,
+    making: Option<JoinHandle<Made>>,
 }
+
+/// The next part if there is one, and what makes the others.
+type Made = (Option<Vec<u8>>, Box<Parts>);
 
 impl http_body::Body for PartsBody {
     type Data = Bytes;

@@ -78,14 +78,13 @@ fn a_team_gets_exactly_the_partitions_that_fit_and_refuses_no_other() {
                     continue;
                 }
             };
-            let found = match node.ask(request) {
-                ControllerReply::CreateTopics(all) => {
-                    Vec::from_iter(all.into_iter().map(|it| it.1.map(drop)))
-                }
-                ControllerReply::CreatePartitions(all) => {
-                    Vec::from_iter(all.into_iter().map(|it| it.1))
-                }
-                other => panic!("{other:?}"),
+            let reply = node.ask(request);
+            let found = if let ControllerReply::CreateTopics(all) = reply {
+                Vec::from_iter(all.into_iter().map(|it| it.1.map(drop)))
+            } else if let ControllerReply::CreatePartitions(all) = reply {
+                Vec::from_iter(all.into_iter().map(|it| it.1))
+            } else {
+                panic!("{reply:?}")
             };
             let found = Vec::from_iter(found.into_iter().map(|it| it.map_err(|it| it.code)));
             assert_eq!(found, expected, "seed {seed}, step {step}");

@@ -5,7 +5,7 @@ use std::sync::mpsc::SyncSender;
 
 use chronik_disk::filesystem::{free_bytes, total_bytes};
 use chronik_http::Service;
-use chronik_memory::Kind;
+use chronik_memory::{Kind, Memory};
 use chronik_metrics::{
     ClusterSample, IndexSample, PartitionSample, PartitionStats, QuorumSample, Replicas,
     StoreSample,
@@ -69,12 +69,6 @@ pub(super) fn store_sampler(
     let journal_limit_bytes = meta.journal_files as u64 * file_bytes;
     Arc::new(move || {
         let memory = &hub.memory;
-        let mut memory_by_kind = vec![
-            ("appended", memory.open()),
-            ("tail", memory.resident()),
-            ("unwritten", memory.unwritten()),
-        ];
-        memory_by_kind.extend(Kind::ALL.map(|kind| (kind.name(), memory.held(kind))));
         let shards = || (0..hub.shard_count()).filter_map(|index| hub.shard(index));
         let compactions = shards().map(|shard| shard.store().compaction_stats());
         let dirt = shards().map(|shard| shard.store().max_dirty_percent());
@@ -97,7 +91,7 @@ pub(super) fn store_sampler(
             memory_used_bytes: memory.used(),
             memory_limit_bytes: memory.limit(),
             produce_window: memory.window(),
-            memory_by_kind,
+            memory_by_kind: by_kind(memory),
             state,
             search: IndexSample::default(),
             refused_connections: hub.connections.refusals(),
@@ -133,6 +127,16 @@ pub(super) fn store_sampler(
             .for_each(|it| it.add_metrics(&mut sample));
         sample
     })
+}
+
+fn by_kind(memory: &Memory) -> Vec<(&'static str, u64)> {
+    let mut memory_by_kind = vec![
+        ("appended", memory.open()),
+        ("tail", memory.resident()),
+        ("unwritten", memory.unwritten()),
+    ];
+    memory_by_kind.extend(Kind::ALL.map(|kind| (kind.name(), memory.held(kind))));
+    memory_by_kind
 }
 
 /// A single server leads its quorum of one.
