@@ -174,9 +174,9 @@ def test_bytes_and_connections_are_told_by_user(bearers: Bearers, topic: str):
     sizes = lambda it: (it["bytes_in"] // size, it["bytes_out"] // size)
     assert (sizes(users["writer"]), sizes(users["reader"]), "node" in users) == ((6, 0), (0, 6), False)
     series = scrape(bearers.nodes[0])
-    assert series['chronik_user_bytes_in_total{user="writer"}'] == users["writer"]["bytes_in"]
-    assert series['chronik_user_bytes_out_total{user="reader"}'] == users["reader"]["bytes_out"]
-    assert series['chronik_user_connections{user="writer"}'] == 1
+    assert series['chronik_user_bytes_in_total{user="writer",team=""}'] == users["writer"]["bytes_in"]
+    assert series['chronik_user_bytes_out_total{user="reader",team=""}'] == users["reader"]["bytes_out"]
+    assert series['chronik_user_connections{user="writer",team=""}'] == 1
 
     header = {"Authorization": f"Bearer {bearers.issuer.token('op', groups=['operators'])}"}
     with ThreadPoolExecutor(1) as pool:
@@ -196,4 +196,7 @@ def test_the_series_of_users_are_bounded(request: pytest.FixtureRequest):
         assert Login(PLAIN, user, password).attempt(server.port).code == 0
     series = {name: value for name, value in scrape(server).items() if name.startswith("chronik_user_bytes_in")}
     assert len(series) == 501
-    assert series['chronik_user_bytes_in_total{user=""}'] == 20 * series['chronik_user_bytes_in_total{user="u100"}']
+    assert (
+        series['chronik_user_bytes_in_total{user="",team=""}']
+        == 20 * series['chronik_user_bytes_in_total{user="u100",team=""}']
+    )

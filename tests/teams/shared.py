@@ -38,9 +38,9 @@ def team(name: str, **more: object) -> dict[str, object]:
     return {"name": name, "prefix": f"{name}.", "users": [name]} | more
 
 
-def commit_frame(group: str, topic: str) -> bytes:
+def commit_frame(group: str, topic: str, metadata: str = "") -> bytes:
     """Its answer ends with the code."""
-    offsets = wire.array([wire.string(topic) + wire.array([struct.pack(">iqh", 0, 1, 0)])])
+    offsets = wire.array([wire.string(topic) + wire.array([struct.pack(">iq", 0, 1) + wire.string(metadata)])])
     return wire.request(wire.OFFSET_COMMIT, 2, 1, wire.string(group) + struct.pack(">ihq", -1, 0, -1) + offsets)
 
 
@@ -126,7 +126,7 @@ class Shared:
 
         return final_code(ask, PATIENCE_S, MOVING)
 
-    def commit_many(self, user: str, groups: Sequence[str], topic: str) -> list[int]:
+    def commit_many(self, user: str, groups: Sequence[str], topic: str, metadata: str = "") -> list[int]:
         """Asks every node about each group, 100 at a time. Returns the codes of the coordinators."""
         codes = []
         with ExitStack() as stack:
@@ -134,7 +134,7 @@ class Shared:
             for start in range(0, len(groups), 100):
                 some = groups[start : start + 100]
                 for connection in connections:
-                    connection.sock.sendall(b"".join(commit_frame(group, topic) for group in some))
+                    connection.sock.sendall(b"".join(commit_frame(group, topic, metadata) for group in some))
                     codes += [struct.unpack(">h", connection.receive()[1][-2:])[0] for _ in some]
         return [code for code in codes if code not in MOVING]
 

@@ -1,6 +1,7 @@
 """The brokers hold a team to its limits and bounds, and refuse no other."""
 
 import itertools
+import json
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -118,6 +119,7 @@ def test_at_its_groups_a_team_commits_and_gets_no_new_one(request: pytest.Fixtur
 def test_the_users_and_groups_of_a_team_share_its_connections(request: pytest.FixtureRequest):
     issuer, node = Issuer(scratch(request)), ChronikBroker(scratch(request), dict(SETTINGS))
     node.properties |= sasl_listener(node, PLAIN, BEARER) | plain_users("CLIENTS", USERS) | issuer.properties()
+    node.properties["super.users"] += ";Group:operators"
     node.properties["listener.name.clients.sasl.enabled.mechanisms"] = f"{PLAIN},{BEARER}"
     shared = Shared(request, [serve(request, node)])
     shared.admins.clear()
@@ -132,6 +134,29 @@ def test_the_users_and_groups_of_a_team_share_its_connections(request: pytest.Fi
     assert scrape(node)['chronik_connections_refused_total{limit="team",user="ann"}'] == 2
     older.pop().close()
     wait_until("a free place", PATIENCE_S, lambda: shared.connect(seller, 1))
+    assert len(shared.connect(issuer.login("eve", groups=["sellers", "operators"]), 2)) == 2
+
+    traffic = lambda *more: json.loads(shared.run("user", "traffic", "--over", "1ms", "-o", "json", *more).stdout)
+    users, teams = ({it[key]: it for it in traffic(*more)} for key, *more in (["user"], ["team", "--by-team"]))
+    assert [users[it]["team"] for it in ("ads", "ann", "bob", "pay")] == ["ads", "ads", None, "pay"]
+    assert teams.keys() == {"ads", "pay"} and teams["ads"]["connections"] == 7
+    assert teams["ads"]["bytes_in"] == sum(users[it]["bytes_in"] for it in ("ads", "ann", "eve"))
+    assert scrape(node)['chronik_user_bytes_in_total{user="ann",team="ads"}'] == users["ann"]["bytes_in"]
+
+
+def test_a_team_has_topics_without_failover_only_by_its_bounds(request: pytest.FixtureRequest):
+    shared = Shared.of_three(request, {})
+    shared.apply(teams=[team("ads"), team("pay", bounds={"replicas": "2..3", "min.insync.replicas": "1..3"})])
+
+    assert shared.create("ads", "ads.t", 1, 1) == shared.create("ads", "ads.t", 1, 2) == POLICY_VIOLATION
+    assert shared.create("ads", "ads.t", min_insync_replicas=3) == POLICY_VIOLATION
+    assert shared.create("ads", "ads.t") == shared.create("ads", "ads.u", 1, 2, min_insync_replicas=1) == 0
+    assert shared.alter("ads", "ads.t", "min.insync.replicas", "3") == POLICY_VIOLATION
+    assert shared.alter("ads", "ads.u", "min.insync.replicas", None) == POLICY_VIOLATION
+    assert shared.create("pay", "pay.t", min_insync_replicas=3) == shared.create("root", "t", 1, 1) == 0
+    assert shared.create("pay", "pay.u", min_insync_replicas=1) == 0
+    refused = shared.run("topic", "alter", "pay.u", "--replicas", 1, "--accept-fewer-replicas", status=1)
+    assert "team pay allows no replicas=1" in refused.stdout + refused.stderr
 
 
 def work_until(done: threading.Event, shared: Shared) -> int:

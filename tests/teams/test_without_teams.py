@@ -1,6 +1,8 @@
 """Without teams, a limit of the node refuses the user or the prefix with the most, and serves the others."""
 
+import itertools
 import re
+import string
 
 import pytest
 
@@ -27,7 +29,35 @@ def test_at_the_limit_of_memory_only_the_prefix_with_the_most_gets_no_new_group(
 
     assert shared.commit("pay", "pay.new", "pay.t") == 0
     assert shared.commit("ads", "ads.job-7", "ads.t") == POLICY_VIOLATION
-    assert 'but only for groups like "ads.job-*"' in shared.run("doctor", status=3).stdout
+    assert 'but only for groups like "ads.' in shared.run("doctor", status=3).stdout
+
+
+def test_ids_without_digits_do_not_stop_another_prefix(request: pytest.FixtureRequest):
+    shared = Shared.of_one(request, {"chronik.memory.state.bytes": str(2 * MIB)})
+    shared.grant_prefixes()
+    assert shared.create("ads", "ads.t") == shared.create("pay", "pay.t") == shared.commit("pay", "pay.g", "pay.t") == 0
+    ids = ("ads." + "".join(it) for it in itertools.product(string.ascii_lowercase, repeat=5))
+    commit = lambda: shared.commit_many("ads", list(itertools.islice(ids, 100)), "ads.t")
+
+    wait_until("the limit", PATIENCE_S, lambda: POLICY_VIOLATION in commit())
+
+    assert shared.commit("pay", "pay.new", "pay.t") == 0
+
+
+def test_groups_that_exist_do_not_grow_beyond_the_limit(request: pytest.FixtureRequest):
+    shared = Shared.of_one(request, {"chronik.memory.state.bytes": str(2 * MIB)})
+    shared.grant_prefixes()
+    topics, groups = [f"ads.t{number}" for number in range(10)], [f"ads.job-{number}" for number in range(100)]
+    shared.apply(topics=[{"name": name} for name in [*topics, "pay.t"]])
+    assert shared.commit("pay", "pay.g", "pay.t") == 0
+    wait_until("the groups", PATIENCE_S, lambda: shared.commit_many("ads", groups, topics[0]) == [0] * 100)
+
+    grow = lambda: [code for topic in topics for code in shared.commit_many("ads", groups, topic, "x" * 4_000)]
+    wait_until("the limit", 20, lambda: POLICY_VIOLATION in grow())
+
+    assert scrape(shared.nodes[0])['chronik_state_bytes{kind="offsets"}'] < 2 * MIB
+    assert shared.commit_many("ads", groups, topics[0]) == [0] * 100
+    assert shared.commit("pay", "pay.new", "pay.t") == 0
 
 
 def test_one_user_leaves_connections_for_the_others_and_is_named(request: pytest.FixtureRequest):

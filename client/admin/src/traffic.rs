@@ -19,8 +19,10 @@ described! {
     /// What one user sends and receives, in bytes of requests and replies.
     #[derive(Debug, Default, Serialize)]
     pub struct UserTraffic {
-        /// Its name. Null for the users that a node no longer tells apart.
+        /// Its name. Null for the sum of a team, and for the users that a node no longer tells apart.
         pub user: Option<String>,
+        /// Its team, if it has one.
+        pub team: Option<String>,
         /// Its open connections.
         pub connections: u64,
         /// What it sends now.
@@ -60,12 +62,32 @@ pub fn measure(client: &mut Client, span: Duration) -> ClientResult<(Vec<UserTra
             None => silent.push(node.0),
         }
     }
+    Ok((busiest_first(sums), silent))
+}
+
+/// The sums of each team's users, the busiest first. They have no `user`.
+#[must_use]
+pub fn by_team(users: &[UserTraffic]) -> Vec<UserTraffic> {
+    let mut sums = BTreeMap::<_, UserTraffic>::new();
+    for user in users.iter().filter(|it| it.team.is_some()) {
+        let sum = sums.entry(&user.team).or_default();
+        sum.team.clone_from(&user.team);
+        sum.connections += user.connections;
+        sum.bytes_in_per_second += user.bytes_in_per_second;
+        sum.bytes_out_per_second += user.bytes_out_per_second;
+        sum.bytes_in += user.bytes_in;
+        sum.bytes_out += user.bytes_out;
+    }
+    busiest_first(sums)
+}
+
+fn busiest_first<K>(sums: BTreeMap<K, UserTraffic>) -> Vec<UserTraffic> {
     let mut all = Vec::from_iter(sums.into_values());
     all.sort_by_key(|it| {
         let rate = it.bytes_in_per_second + it.bytes_out_per_second;
         std::cmp::Reverse((rate, it.bytes_in + it.bytes_out))
     });
-    Ok((all, silent))
+    all
 }
 
 fn add(sums: &mut BTreeMap<String, UserTraffic>, before: &Reading, after: Reading) {
@@ -84,6 +106,10 @@ fn add(sums: &mut BTreeMap<String, UserTraffic>, before: &Reading, after: Readin
             sum.bytes_in_per_second += rate(now.bytes_in, then.map_or(0, |it| it.bytes_in));
             sum.bytes_out_per_second += rate(now.bytes_out, then.map_or(0, |it| it.bytes_out));
             sum.user = Some(now.user);
+            sum.team = sum
+                .team
+                .take()
+                .or(Some(now.team).filter(|it| !it.is_empty()));
         }
     }
 }

@@ -39,6 +39,9 @@ pub enum UserCommand {
         /// Measure the rates over this time.
         #[arg(long, value_name = "DURATION", default_value = "1s", value_parser = parse_duration)]
         over: Duration,
+        /// Show the sum of each team's users instead.
+        #[arg(long)]
+        by_team: bool,
     },
     /// Delete users and their delegation tokens. Their ACLs, quotas and open connections stay.
     Delete {
@@ -86,7 +89,7 @@ pub(crate) fn run(command: &UserCommand, client: &mut Client) -> ClientResult<Ou
         }
         UserCommand::Import(args) => return import::run(args, client),
         UserCommand::List => return Ok(Table::of(&users::list(client)?).into()),
-        UserCommand::Traffic { over } => return show_traffic(client, *over),
+        UserCommand::Traffic { over, by_team } => return show_traffic(client, *over, *by_team),
         UserCommand::Delete {
             users,
             if_exists,
@@ -102,12 +105,17 @@ pub(crate) fn run(command: &UserCommand, client: &mut Client) -> ClientResult<Ou
     of_outcomes("user", done, outcomes, excuse)
 }
 
-fn show_traffic(client: &mut Client, span: Duration) -> ClientResult<Output> {
+fn show_traffic(client: &mut Client, span: Duration, by_team: bool) -> ClientResult<Output> {
     let (users, silent) = traffic::measure(client, span)?;
     for node in silent {
         warn(&format!(
             "node {node} does not answer, so its figures are missing"
         ));
     }
-    Ok(Table::of(&users).into())
+    let rows = if by_team {
+        traffic::by_team(&users)
+    } else {
+        users
+    };
+    Ok(Table::of(&rows).into())
 }

@@ -7,10 +7,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_model::config::{Team, Teams};
-use chronik_model::{ErrorCode, Principal, mutant};
+use chronik_model::{ErrorCode, Principal, TopicId, TopicName, mutant};
 
 use crate::controller::Context;
-use crate::image::{ConfigMap, MetadataImage, TopicImage};
+use crate::image::{ConfigMap, MIN_INSYNC_REPLICAS, MetadataImage, TopicImage};
+use crate::moves::growth::Factors;
 use crate::request::{ChangeOrigin, RequestError};
 
 /// The partitions that teams have, with those of a request so far, by the names of the teams that it has touched.
@@ -88,7 +89,54 @@ pub(crate) fn check_change(
         let is_changed = topic.configs.get(key) != altered.get(key);
         is_changed.then(|| context.validator.topic_value(altered, key))?
     };
-    team.check_bounds(value_of).map_err(violation)
+    team.check_bounds(value_of).map_err(violation)?;
+    if min_isr(context, altered) <= min_isr(context, &topic.configs) {
+        return Ok(());
+    }
+    let replicas = topic.partitions.first().map_or(0, |it| it.target().len());
+    check_failover(context, &topic.name, replicas, altered)
+}
+
+/// A topic that can spare no replica makes its nodes unsafe to stop, for all teams. So a team may have one only if its bounds
+/// say so, or if the cluster's defaults do no better.
+pub(crate) fn check_failover(
+    context: &Context<'_>,
+    topic: &TopicName,
+    replicas: usize,
+    configs: &ConfigMap,
+) -> Result<(), RequestError> {
+    let Some(team) = context.image.teams.owner_of(topic.as_str()) else {
+        return Ok(());
+    };
+    let is_bounded = |key| team.section(Team::BOUNDS).any(|it| it.0 == key);
+    let least = min_isr(context, configs);
+    if replicas > least
+        || (is_bounded("replicas") && is_bounded(MIN_INSYNC_REPLICAS))
+        || context.image.brokers().count() < 3
+        || Factors::new(context.settings).of(topic) <= min_isr(context, &ConfigMap::new())
+    {
+        return Ok(());
+    }
+    Err(violation(format!(
+        "team {} allows no replicas={replicas} with {MIN_INSYNC_REPLICAS}={least}, because no node could be stopped: use more replicas than that, or give the team bounds for both",
+        team.name
+    )))
+}
+
+/// Holds a partition that gets another number of replicas to the bounds of its team.
+pub(crate) fn check_replicas(
+    image: &MetadataImage,
+    topic: TopicId,
+    replicas: usize,
+) -> Result<(), RequestError> {
+    let team = (image.topic(topic)).and_then(|it| image.teams.owner_of(it.name.as_str()));
+    let value_of = |key: &str| (key == "replicas").then(|| replicas.to_string());
+    team.map_or(Ok(()), |it| it.check_bounds(value_of).map_err(violation))
+}
+
+fn min_isr(context: &Context<'_>, configs: &ConfigMap) -> usize {
+    let value = context.validator.topic_value(configs, MIN_INSYNC_REPLICAS);
+    value.and_then(|it| it.trim().parse().ok()).unwrap_or(1)
 }
 
 /// Refuses teams below their level.

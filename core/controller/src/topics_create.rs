@@ -12,7 +12,7 @@ use crate::placement::{check_assignment, open_brokers, partition_records, place}
 use crate::record::{ConfigSet, ConfigTarget, MetadataRecord};
 use crate::replica_room::ReplicaRoom;
 use crate::request::{ControllerReply, CreateTopics, CreatedTopic, NewTopic, RequestError};
-use crate::teams::TeamRoom;
+use crate::teams::{TeamRoom, check_failover};
 
 /// Partitions of one topic, at most.
 pub const MAX_PARTITIONS_PER_TOPIC: i32 = 100_000;
@@ -165,6 +165,7 @@ impl<'a> Batch<'a> {
         };
         if let Some(teams) = &mut self.teams {
             teams.check(context.image, name.as_str(), partitions, value_of)?;
+            check_failover(context, name, factor, configs)?;
         }
         self.room.take(context, assignments.iter().flatten())?;
         if let Some(teams) = &mut self.teams {

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use chronik_messages::{Client, ClusterView};
+use chronik_model::config::Teams;
 use chronik_model::{ErrorCode, Mono, Now};
 use chronik_protocol::Reader;
 use chronik_telemetry::{
@@ -92,7 +93,10 @@ impl Telemetry {
         }
         let (user, counted) = (&client.principal.name, &mut connection.counted);
         assert!(counted.is_none(), "a connection has one user");
-        self.with_store(|store| *counted = Some(store.users().enter(now.mono, user, traffic)));
+        let groups = client.groups.names();
+        self.with_store(|store| {
+            *counted = Some(store.users().enter(now.mono, user, groups, traffic))
+        });
     }
 
     /// Forgets a connection that is closed.
@@ -173,10 +177,10 @@ impl TelemetryContext<'_> {
     }
 
     /// The users of this node.
-    pub(crate) fn users(&mut self) -> Vec<UserSample> {
+    pub(crate) fn users(&mut self, teams: &Teams) -> Vec<UserSample> {
         let mut users = Vec::new();
         self.telemetry
-            .with_store(|store| users = store.users().sample());
+            .with_store(|store| users = store.users().sample(teams));
         users
     }
 

@@ -3,6 +3,9 @@
 //! Bytes are estimated from counts and lengths. `tests/server/test_state_memory.py` compares them with the process.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use crate::config::Teams;
 
 /// The key with the limit of all kinds together. The values of a server's start have it also if it is derived.
 pub const STATE_LIMIT_KEY: &str = "chronik.memory.state.bytes";
@@ -14,6 +17,8 @@ pub const PARTITIONS_SHARE: usize = 4;
 const OWN_SHARE: usize = 16;
 /// The largest kind leaves one part in so many of the limit free. So a kind that leaks is refused before the others.
 const SPARE_SHARE: usize = 4;
+/// Groups that exist may add offsets until these are one part in so many beyond their limit.
+const LATE_OFFSETS_SHARE: usize = 64;
 /// Owners that are tracked for each kind. Small ones are dropped.
 const MAX_OWNERS: usize = 64;
 /// Names are cut to this length.
@@ -48,7 +53,7 @@ pub struct StateUsage([Usage; StateKind::ALL.len()]);
 
 /// What a node has of one kind.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-#[expect(clippy::partial_pub_fields, reason = "only `owners` has a bound")]
+#[expect(clippy::partial_pub_fields, reason = "only the owners have a bound")]
 pub struct Usage {
     /// How many there are.
     pub count: usize,
@@ -59,23 +64,90 @@ pub struct Usage {
     /// Set if only this owner is refused at the limit.
     pub refused_owner: Option<String>,
     /// Bytes by topic, address or [`pattern_of`] the id.
-    owners: BTreeMap<String, usize>,
+    owners: Largest,
+    /// The same bytes by [`Prefixes::of`] these owners.
+    by_prefix: Largest,
+    prefixes: Prefixes,
 }
+
+/// Bytes by name. Small ones are dropped.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Largest(BTreeMap<String, usize>);
+
+/// Those of all teams, sorted.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+struct Prefixes(Arc<[String]>);
 
 /// A kind that has reached its limit.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::partial_pub_fields, reason = "the rest is for its methods")]
 pub struct Full {
     /// The kind.
     pub kind: StateKind,
     /// See [`Usage::refused_owner`].
-    pub owner: Option<String>,
+    owner: Option<String>,
+    prefixes: Prefixes,
 }
 
 impl Full {
     /// Whether this topic or [`pattern_of`] ids gets no more of the kind.
     #[must_use]
     pub fn refuses(&self, owner: &str) -> bool {
-        self.owner.as_ref().is_none_or(|it| it == owner)
+        let is_of = |it: &str| it.strip_suffix('*') == Some(self.prefixes.of(owner));
+        (self.owner.as_ref()).is_none_or(|it| it == owner || is_of(it))
+    }
+
+    /// The same for a group or a transactional id.
+    #[must_use]
+    pub fn refuses_id(&self, id: &str) -> bool {
+        self.refuses(&self.prefixes.pattern_of(id))
+    }
+}
+
+impl Prefixes {
+    fn of_team(&self, name: &str) -> Option<&str> {
+        let before = self.0.partition_point(|it| it.as_str() <= name);
+        let nearest = self.0.get(before.checked_sub(1)?)?;
+        name.starts_with(nearest).then_some(nearest)
+    }
+
+    /// That of the owner's team, or else its first word with the separator.
+    fn of<'a>(&'a self, owner: &'a str) -> &'a str {
+        let mut words = owner.split_inclusive(|it: char| !it.is_alphanumeric());
+        let first = || words.next().unwrap_or_default().trim_end_matches('*');
+        self.of_team(owner).unwrap_or_else(first)
+    }
+
+    fn pattern_of(&self, id: &str) -> String {
+        match self.of_team(id).map(|it| id.split_at(it.len())) {
+            Some((prefix, rest)) => [prefix, &pattern_of(rest)].concat(),
+            None => pattern_of(id),
+        }
+    }
+}
+
+impl Largest {
+    fn add(&mut self, name: &str, bytes: usize) {
+        if let Some(known) = self.0.get_mut(name) {
+            *known += bytes;
+        } else if bytes > 0 {
+            if self.0.len() == MAX_OWNERS {
+                let mut sizes = Vec::from_iter(self.0.values().copied());
+                let median = *sizes.select_nth_unstable(MAX_OWNERS / 2).1;
+                self.0.retain(|_, size| *size > median);
+            }
+            self.0.insert(name.to_owned(), bytes);
+        }
+    }
+
+    fn add_all(&mut self, other: &Self) {
+        (other.0.iter()).for_each(|(name, bytes)| self.add(name, *bytes));
+    }
+
+    /// The largest, if it has a tenth of all.
+    fn first(&self, all_bytes: usize) -> Option<(&str, usize)> {
+        let (name, bytes) = self.0.iter().max_by_key(|(_, bytes)| **bytes)?;
+        (*bytes >= all_bytes / 10).then_some((name, all_bytes.min(*bytes)))
     }
 }
 
@@ -111,6 +183,18 @@ impl StateKind {
 }
 
 impl StateUsage {
+    /// Nothing yet, in a cluster with these teams.
+    #[must_use]
+    pub fn of_teams(teams: &Teams) -> Self {
+        let mut sorted = Vec::from_iter(teams.iter().map(|it| it.prefix().to_owned()));
+        sorted.sort_unstable();
+        let prefixes = Prefixes(sorted.into());
+        Self(StateKind::ALL.map(|_| Usage {
+            prefixes: prefixes.clone(),
+            ..Usage::default()
+        }))
+    }
+
     /// One kind, to be added to.
     pub fn of(&mut self, kind: StateKind) -> &mut Usage {
         self.0.get_mut(kind as usize).expect("all kinds are listed")
@@ -167,18 +251,34 @@ impl StateUsage {
 
     /// The owner with the most of these kinds, while all others may go on. They may take `margin_bytes` beyond the limit. What
     /// that owner alone has beyond the limit, since the last count or an earlier start, does not count against them.
+    ///
+    /// It is a pattern if one stands out, until a quarter of the margin is used. Otherwise it is a whole prefix, so that
+    /// other ids of the same team do not use up the rest.
     fn sole_refused(&self, kinds: &[StateKind], margin_bytes: usize) -> Option<String> {
         let (mut all, mut limit_bytes) = (Usage::default(), 0);
         for (_, usage) in self.iter().filter(|it| kinds.contains(&it.0)) {
             all.add(usage.count, usage.bytes);
             limit_bytes += usage.limit_bytes?;
-            for (owner, bytes) in &usage.owners {
-                all.attribute(owner, *bytes);
-            }
+            all.owners.add_all(&usage.owners);
+            all.by_prefix.add_all(&usage.by_prefix);
+            all.prefixes.clone_from(&usage.prefixes);
         }
-        let (owner, own_bytes) = all.largest_owner()?;
-        let counted_bytes = all.bytes - own_bytes.saturating_sub(limit_bytes);
-        (counted_bytes < limit_bytes + margin_bytes).then(|| owner.to_owned())
+        let leaves = |own_bytes: usize, margin_bytes| {
+            all.bytes - own_bytes.saturating_sub(limit_bytes) < limit_bytes + margin_bytes
+        };
+        let mut prefix = all.by_prefix.first(all.bytes);
+        if let Some((owner, own_bytes)) = all.largest_owner()
+            && prefix.is_none_or(|it| own_bytes >= it.1 / 2)
+        {
+            if leaves(own_bytes, margin_bytes / 4) {
+                return Some(owner.to_owned());
+            }
+            let own = all.prefixes.of(owner);
+            let bytes = all.by_prefix.0.get(own).map_or(0, |it| all.bytes.min(*it));
+            prefix = Some((own, own_bytes.max(bytes)));
+        }
+        let (prefix, _) = prefix.filter(|it| leaves(it.1, margin_bytes))?;
+        Some([prefix, "*"].concat())
     }
 
     /// Whether idle producers should be forgotten: they take nearly all that is left before the largest kind is refused,
@@ -192,14 +292,23 @@ impl StateUsage {
         own_bytes >= left_bytes.max(limit_bytes / OWN_SHARE) / 8 * 7
     }
 
-    /// The kinds that have reached their limits.
+    /// The kinds that have reached their limits. A consumer whose commit is refused repeats records, so offsets are full
+    /// later, and never for everybody.
     #[must_use]
     pub fn full(&self) -> Vec<Full> {
-        let is_full = |it: &Usage| it.limit_bytes.is_some_and(|limit| it.bytes >= limit);
-        let full = self.iter().filter(|it| is_full(it.1));
-        let full = full.map(|(kind, it)| Full {
-            kind,
-            owner: it.refused_owner.clone(),
+        let full = self.iter().filter_map(|(kind, it)| {
+            let (mut limit, mut owner) = (it.limit_bytes?, it.refused_owner.clone());
+            if kind == StateKind::Offsets {
+                let most = it.by_prefix.first(it.bytes);
+                let most = most.filter(|most| most.1 >= it.bytes / 2);
+                owner = Some(owner.or_else(|| Some([most?.0, "*"].concat()))?);
+                limit += limit / LATE_OFFSETS_SHARE;
+            }
+            (it.bytes >= limit).then(|| Full {
+                kind,
+                owner,
+                prefixes: it.prefixes.clone(),
+            })
         });
         full.collect()
     }
@@ -221,23 +330,20 @@ impl Usage {
     /// Says whose some of the counted bytes are.
     pub fn attribute(&mut self, owner: &str, bytes: usize) {
         let owner = owner.split_at(owner.floor_char_boundary(MAX_OWNER_BYTES)).0;
-        if let Some(known) = self.owners.get_mut(owner) {
-            *known += bytes;
-        } else if bytes > 0 {
-            if self.owners.len() == MAX_OWNERS {
-                let mut sizes = Vec::from_iter(self.owners.values().copied());
-                let median = *sizes.select_nth_unstable(MAX_OWNERS / 2).1;
-                self.owners.retain(|_, size| *size > median);
-            }
-            self.owners.insert(owner.to_owned(), bytes);
-        }
+        self.owners.add(owner, bytes);
+        self.by_prefix.add(self.prefixes.of(owner), bytes);
+    }
+
+    /// The owner of a group or a transactional id: [`pattern_of`] it, which keeps the whole prefix of its team.
+    #[must_use]
+    pub fn pattern_of(&self, id: &str) -> String {
+        self.prefixes.pattern_of(id)
     }
 
     /// The largest owner with its bytes, if it has a tenth of all.
     #[must_use]
     pub fn largest_owner(&self) -> Option<(&str, usize)> {
-        let (owner, bytes) = self.owners.iter().max_by_key(|(_, bytes)| **bytes)?;
-        (*bytes >= self.bytes / 10).then_some((owner, self.bytes.min(*bytes)))
+        self.owners.first(self.bytes)
     }
 }
 
@@ -338,6 +444,35 @@ mod tests {
     }
 
     #[test]
+    fn ids_without_a_common_pattern_are_refused_by_their_prefix() {
+        let mut teams = Teams::default();
+        teams.set("a", "prefix", Some("co.123.a."));
+        teams.set("b", "prefix", Some("co.123.b."));
+        let letters =
+            || ('a'..='z').flat_map(|one| ('a'..='e').map(move |it| format!("{one}{it}")));
+        for (own, other) in [("ads.", "pay.x"), ("co.123.a.", "co.123.b.x")] {
+            // The limit of the kind is 1,200, and the margin 100.
+            let check = |ids: Vec<(String, usize)>, expected: [bool; 3]| {
+                let mut usage = StateUsage::of_teams(&teams);
+                let members = usage.of(StateKind::Members);
+                members.add_owned(other, 1, 150);
+                for (id, bytes) in ids {
+                    members.add_owned(&members.pattern_of(&format!("{own}{id}")), 1, bytes);
+                }
+                usage.set_limit(1_600);
+                let asked = [format!("{own}job-9"), format!("{own}new"), other.to_owned()];
+                let refuses = |id: String| usage.full().iter().any(|it| it.refuses_id(&id));
+                assert_eq!(asked.map(refuses), expected, "{own}");
+            };
+            check(vec![("job-1".into(), 1_050)], [true, false, false]);
+            let two = vec![("job-1".into(), 1_050), ("run-1".into(), 60)];
+            check(two, [true, true, false]);
+            let many = letters().take(110).map(|it| (it, 10));
+            check(many.collect(), [true, true, false]);
+        }
+    }
+
+    #[test]
     fn producers_are_forgotten_before_any_kind_is_refused_for_them() {
         let check = |producers, ids, expected| {
             let mut usage = StateUsage::default();
@@ -364,6 +499,6 @@ mod tests {
             usage.add_owned("large", 1, 10);
         }
         assert_eq!(usage.largest_owner(), Some(("large", 10_000)));
-        assert!(usage.owners.len() <= MAX_OWNERS);
+        assert!(usage.owners.0.len() <= MAX_OWNERS);
     }
 }

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use chronik_model::Mono;
+use chronik_model::config::Teams;
 
 use crate::MAX_WORD_BYTES;
 
@@ -59,6 +60,8 @@ pub struct Totals {
 pub struct UserSample {
     /// Empty for the users that were not listed, and have left.
     pub user: Arc<str>,
+    /// The name of its team, or empty.
+    pub team: String,
     /// Whether it has series of its own.
     pub is_listed: bool,
     /// Its figures.
@@ -71,6 +74,8 @@ struct Account {
     /// The bytes of its closed connections.
     closed: Totals,
     last_close: Mono,
+    /// Those of its newest connection.
+    groups: Vec<Box<str>>,
     /// It never changes, so that no counter of the metrics falls.
     is_listed: bool,
 }
@@ -112,13 +117,20 @@ impl Traffic {
 
 impl Users {
     /// Counts a connection for a user, until [`Self::leave`].
-    pub fn enter(&mut self, now: Mono, user: &str, traffic: &Arc<Traffic>) -> UserConnection {
+    pub fn enter(
+        &mut self,
+        now: Mono,
+        user: &str,
+        groups: &[Box<str>],
+        traffic: &Arc<Traffic>,
+    ) -> UserConnection {
         let known = self.by_name.get_key_value(user).map(|it| Arc::clone(it.0));
         let user = known.unwrap_or_else(|| self.add(now, user));
         self.entered += 1;
         let number = self.entered;
         let account = self.by_name.get_mut(&user).expect("it was found or added");
         account.open.insert(number, Arc::clone(traffic));
+        groups.clone_into(&mut account.groups);
         UserConnection { user, number }
     }
 
@@ -141,14 +153,17 @@ impl Users {
 
     /// All users that have connections or bytes, by name.
     #[must_use]
-    pub fn sample(&self) -> Vec<UserSample> {
+    pub fn sample(&self, teams: &Teams) -> Vec<UserSample> {
         let others = UserSample {
             user: Arc::default(),
+            team: String::new(),
             is_listed: false,
             totals: self.others,
         };
         let named = self.by_name.iter().map(|(user, account)| UserSample {
             user: Arc::clone(user),
+            team: (teams.of_user(user, &account.groups))
+                .map_or_else(String::new, |it| it.name.clone()),
             is_listed: account.is_listed,
             totals: (account.open.values()).fold(account.closed, |sum, it| sum.plus(it.totals())),
         });
@@ -201,7 +216,7 @@ mod tests {
         for round in 1..=4_000 {
             let traffic = Arc::<Traffic>::default();
             let name = format!("u{}", rng.below(900));
-            open.push(users.enter(Mono(0), &name, &traffic));
+            open.push(users.enter(Mono(0), &name, &[], &traffic));
             traffic.received(round);
             received += round as u64;
             if rng.below(4) > 0 {
@@ -209,7 +224,7 @@ mod tests {
                 users.leave(Mono(0), &open.swap_remove(place));
             }
             if round % 100 == 0 {
-                let all = users.sample();
+                let all = users.sample(&Teams::default());
                 let sum = (all.iter()).fold(Totals::default(), |sum, it| sum.plus(it.totals));
                 assert_eq!(
                     (sum.bytes_in, sum.connections),
@@ -222,8 +237,8 @@ mod tests {
             }
         }
         let is_listed = |users: &mut Users, now, name: &str| {
-            users.enter(now, name, &Arc::default());
-            let all = users.sample();
+            users.enter(now, name, &[], &Arc::default());
+            let all = users.sample(&Teams::default());
             all.iter().any(|it| &*it.user == name && it.is_listed)
         };
         assert!(!is_listed(&mut users, Mono(0), "early"));

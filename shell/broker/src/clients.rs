@@ -3,6 +3,7 @@
 use std::sync::Mutex;
 
 use chronik_model::Mono;
+use chronik_model::config::Teams;
 use chronik_node::SharedClients;
 use chronik_runtime::sync::lock;
 use chronik_telemetry::{Counts, Instance, Store, UserSample};
@@ -18,8 +19,8 @@ impl Clients {
     }
 
     /// The connections and bytes of each user.
-    pub(crate) fn users(&self) -> Vec<UserSample> {
-        lock(&self.0).users().sample()
+    pub(crate) fn users(&self, teams: &Teams) -> Vec<UserSample> {
+        lock(&self.0).users().sample(teams)
     }
 }
 

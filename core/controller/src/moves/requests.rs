@@ -81,6 +81,9 @@ fn begin(
             message,
         ));
     }
+    if target.len() != factor {
+        crate::teams::check_replicas(context.image, partition.topic_id, target.len())?;
+    }
     let former = state.moving.as_deref();
     let new = Move {
         original: state.original().to_vec(),

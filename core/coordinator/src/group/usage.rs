@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use chronik_model::TopicId;
-use chronik_model::usage::{StateKind, StateUsage, pattern_of, text_bytes, tree_bytes};
+use chronik_model::usage::{StateKind, StateUsage, text_bytes, tree_bytes};
 
 use super::Groups;
 use super::offsets::record::OffsetValue;
-use super::request::{CommitOffsets, GroupRequest};
+use super::request::{CommitOffsets, CommittedPartition, GroupRequest};
 use super::share::api::ShareGroupRequest;
 use super::streams::StreamsRequest;
 
@@ -27,7 +27,7 @@ impl Groups {
     /// Looks at each group, member and offset.
     pub(super) fn add_usage(&self, usage: &mut StateUsage) {
         for (id, group) in &self.by_id {
-            let owner = pattern_of(id);
+            let owner = usage.of(StateKind::Groups).pattern_of(id);
             let bytes = ENTRY_BYTES + text_bytes(id) + size_of_val(&**group);
             usage.of(StateKind::Groups).add_owned(&owner, 1, bytes);
             (usage.of(StateKind::Members)).add_owned(
@@ -51,13 +51,20 @@ impl Groups {
         }
     }
 
-    /// See [`crate::Coordinator::adds`]. A group that exists may always commit: its consumers would otherwise repeat records.
+    /// See [`crate::Coordinator::adds`]. A commit that takes no more memory adds nothing: its consumer would otherwise repeat records.
     pub(super) fn adds(&self, request: &GroupRequest, kind: StateKind) -> bool {
         use GroupRequest::{CommitOffsets, CommitTransactional, Share};
         let (group, joiner) = (
             request.group_id().and_then(|id| self.get(id)),
             joiner(request),
         );
+        if kind == StateKind::Offsets {
+            let (group_id, all) = committed(request);
+            return all.iter().any(|it| {
+                let old = self.offsets.get(group_id, &it.topic, it.partition);
+                old.is_none_or(|old| it.metadata.len() > old.metadata.len().max(OFFSET_BYTES))
+            });
+        }
         if kind == StateKind::Members {
             return joiner
                 .is_some_and(|(id, instance)| group.is_none_or(|it| !it.knows(id, instance)));
@@ -76,9 +83,27 @@ impl Groups {
     /// See [`crate::Coordinator::added_bytes`].
     pub(super) fn added_bytes(&self, request: &GroupRequest) -> usize {
         if !self.adds(request, StateKind::Groups) && !self.adds(request, StateKind::Members) {
-            return 0;
+            // Without long metadata, offsets grow too slowly to make a commit wait for the next count.
+            let (group_id, all) = committed(request);
+            let long = all.iter().filter(|it| it.metadata.len() > OFFSET_BYTES);
+            let added = long.map(|it| {
+                let old = self.offsets.get(group_id, &it.topic, it.partition);
+                (it.metadata.len()).saturating_sub(old.map_or(0, |old| old.metadata.len()))
+            });
+            return added.sum();
         }
         NEW_BYTES + 2 * request.group_id().map_or(0, str::len) + carried_bytes(request)
+    }
+}
+
+/// The group and the offsets of a commit. Other requests have none.
+fn committed(request: &GroupRequest) -> (&str, &[CommittedPartition]) {
+    if let GroupRequest::CommitOffsets(it) = request {
+        (&it.group_id, &it.partitions)
+    } else if let GroupRequest::CommitTransactional(it) = request {
+        (&it.offsets.group_id, &it.offsets.partitions)
+    } else {
+        ("", &[])
     }
 }
 

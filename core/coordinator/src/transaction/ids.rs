@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 
-use chronik_model::usage::{Usage, pattern_of, text_bytes, tree_bytes};
+use chronik_model::usage::{Usage, text_bytes, tree_bytes};
 use chronik_model::{ProducerEpoch, ProducerId};
 
 use super::state::{Producer, Transaction, TxnPartition, TxnState};
@@ -76,7 +76,7 @@ impl TransactionalIds {
         let step = count / SAMPLES + 1;
         for (id, stored) in self.by_id.iter().step_by(step) {
             usage.attribute(
-                &pattern_of(id),
+                &usage.pattern_of(id),
                 step * (map_bytes / count + stored.outside_bytes(id)),
             );
         }

@@ -2,6 +2,8 @@
 //!
 //! A request for another node is answered with BROKER_NOT_AVAILABLE. A forwarding listener passes it on.
 
+use std::sync::Arc;
+
 use chronik_model::ErrorCode;
 use chronik_protocol::own::traffic::{Field, TrafficRequest, TrafficResponse, UserTotals};
 use chronik_telemetry::{MAX_WORD_BYTES, UserSample};
@@ -18,15 +20,21 @@ pub(super) fn handle(
         let response: TrafficResponse = Err(ErrorCode::BrokerNotAvailable);
         return reply.frame(&response.encode()).map(Outcome::Reply);
     }
+    let teams = Arc::clone(context.view.image.teams());
     Ok(Outcome::Telemetry(Box::new(move |mut telemetry| {
-        let all = telemetry.users().iter().map(told).collect();
+        let all = telemetry.users(&teams).iter().map(told).collect();
         reply.frame(&TrafficResponse::Ok(all).encode())
     })))
 }
 
-fn told(UserSample { user, totals, .. }: &UserSample) -> UserTotals {
+fn told(
+    UserSample {
+        user, team, totals, ..
+    }: &UserSample,
+) -> UserTotals {
     UserTotals {
         user: format!("{user:.MAX_WORD_BYTES$}"),
+        team: team.clone(),
         connections: totals.connections,
         bytes_in: totals.bytes_in,
         bytes_out: totals.bytes_out,

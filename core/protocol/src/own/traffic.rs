@@ -21,6 +21,8 @@ pub type TrafficResponse = Result<Vec<UserTotals>, ErrorCode>;
 pub struct UserTotals {
     /// The beginning of its name. Empty for the users that the node no longer tells apart.
     pub user: String,
+    /// The name of its team, or empty.
+    pub team: String,
     /// Its open connections.
     pub connections: u64,
     /// Bytes of its requests.
@@ -31,5 +33,5 @@ pub struct UserTotals {
 
 fields! { own:
     struct TrafficRequest { node }
-    struct UserTotals { user, connections, bytes_in, bytes_out }
+    struct UserTotals { user, team, connections, bytes_in, bytes_out }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use chronik_coordinator::{Appends, Outcome, Topics};
 use chronik_messages::{PartitionAnswer, Permissions, ViewTopics};
 use chronik_model::rng::Rng;
-use chronik_model::usage::{Full, StateKind, pattern_of};
+use chronik_model::usage::{Full, StateKind};
 use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::store::StoreError;
@@ -171,7 +171,7 @@ impl<C: Kind> Host<C> {
         let Hosted { state, machine, .. } = hosted;
         let refuses = |full: &Full| {
             machine.adds(request, full.kind)
-                && C::subject(request).is_none_or(|id| full.refuses(&pattern_of(&id)))
+                && C::subject(request).is_none_or(|id| full.refuses_id(&id))
         };
         match state {
             State::Ready if self.full.iter().any(refuses) => Err(ErrorCode::PolicyViolation),

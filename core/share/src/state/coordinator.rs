@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use chronik_coordinator::{Appends, Coordinator, Outcome, Record, Topics, Waiter};
-use chronik_model::usage::{StateKind, StateUsage, pattern_of, text_bytes};
+use chronik_model::usage::{StateKind, StateUsage, text_bytes};
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, mutant};
 
 use super::ranges::{FEW_RANGES, lay_over, overlay};
@@ -136,7 +136,8 @@ impl Coordinator for StateCoordinator {
                 + text_bytes(&key.group)
                 + ranges * size_of::<StoredRange>()
                 + entry.value.state.supplement.heap_bytes();
-            (usage.of(StateKind::Offsets)).add_owned(&pattern_of(&key.group), 1, bytes);
+            let offsets = usage.of(StateKind::Offsets);
+            offsets.add_owned(&offsets.pattern_of(&key.group), 1, bytes);
         }
     }
 

@@ -85,6 +85,7 @@ pub(crate) const TRAFFIC: Route = Route {
         COMMAND,
         fields! {
             has "items": List(&UserTraffic::SHAPE), "The users.";
+            has "teams": List(&UserTraffic::SHAPE), "The sums of all teams' users.";
         },
     ],
     handler: Some(list_traffic),
@@ -127,10 +128,11 @@ fn describe(call: &mut Call<'_>) -> Result<Value, Problem> {
 
 fn list_traffic(call: &mut Call<'_>) -> Result<Value, Problem> {
     let (mut all, silent) = traffic::measure(&mut call.client, Duration::from_secs(1))?;
+    let teams = traffic::by_team(&all);
     let part = call.input.text("q").to_lowercase();
     all.retain(|it| (it.user.as_deref().unwrap_or_default().to_lowercase()).contains(&part));
     let (items, page) = call.input.page(all);
-    let fields = json!({ "items": items, "not_answered": silent });
+    let fields = json!({ "items": items, "teams": teams, "not_answered": silent });
     Ok(merged([
         fields,
         page,

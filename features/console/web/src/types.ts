@@ -394,6 +394,7 @@ export interface Client extends Record<"instance" | "client_id" | "software" | "
 
 export interface UserTraffic extends Record<"connections" | "bytes_in_per_second" | "bytes_out_per_second" | "bytes_in" | "bytes_out", number> {
   user: string | null;
+  team: string | null;
 }
 
 export interface Moves extends Done, Page<{ topic: string; partition: number; committed: number | null; new: number }> {

@@ -7,6 +7,8 @@ use chronik_model::{Mono, Now, Principal};
 use chronik_node::{Client, ClusterView, ConnectionId, FrontendInput};
 use chronik_ports::tls::Channel;
 use chronik_runtime::log;
+use chronik_security::authorizer::Subject;
+use chronik_security::groups::Groups;
 use chronik_settings::Place;
 use mio::net::TcpStream;
 use mio::{Interest, Token};
@@ -162,7 +164,7 @@ impl EventLoop {
             *place = Some(connection);
         }
         if is_known {
-            self.identify(id, &client.host, &client.principal, client.groups.names());
+            self.identify(id, &client.host, &client.principal, &client.groups);
         }
         self.counters.connection_opened(client.listener);
         self.step(now, FrontendInput::Connected(id, client));
@@ -180,14 +182,19 @@ impl EventLoop {
         id: ConnectionId,
         host: &str,
         user: &Principal,
-        groups: &[Box<str>],
+        groups: &Groups,
     ) {
         let Some(view) = self.hub.view().filter(|_| !user.is_of_node()) else {
             return;
         };
         let network = self.config.room.applied_to(view.broker.network);
         let all = network.max_connections.min(self.config.max_connections);
-        let is_super_user = (view.authorizer.as_ref()).is_some_and(|it| it.is_super_user(user));
+        let who = Subject {
+            principal: user,
+            groups,
+            host,
+        };
+        let is_super_user = (view.authorizer.as_ref()).is_some_and(|it| it.is_super(who));
         let limits = (!is_super_user).then_some(UserLimits {
             own: network.max_connections_per_user,
             all: (*user != Principal::ANONYMOUS).then_some(all),
@@ -196,7 +203,7 @@ impl EventLoop {
             return;
         };
         if let Err(refusal) =
-            (connection.pass).identify(&user.name, groups, view.image.teams(), limits)
+            (connection.pass).identify(&user.name, groups.names(), view.image.teams(), limits)
         {
             connection.closing = true;
             self.dirty.push(id.index);

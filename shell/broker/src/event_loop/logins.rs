@@ -44,7 +44,7 @@ impl EventLoop {
             connection.allow_frames(most, false);
         }
         if let Ok(user) = &report.outcome {
-            self.identify(id, &client.host, user, report.groups.names());
+            self.identify(id, &client.host, user, &report.groups);
         }
         if let Err(LoginFailure::Refused(Refusal::Jwt(
             JwtError::UnknownKey | JwtError::Signature,

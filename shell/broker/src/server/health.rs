@@ -97,7 +97,9 @@ pub(super) fn store_sampler(
             refused_connections: hub.connections.refusals(),
             throttled: hub.connections.quotas().throttled(hub.clock.mono()),
             clients: hub.clients.sample(hub.clock.mono()),
-            users: hub.clients.users(),
+            users: hub
+                .view()
+                .map_or_else(Vec::new, |it| hub.clients.users(it.image.teams())),
             tls: hub.tls.sample(),
             journal_used_bytes: hub.journal.used_files() * file_bytes,
             journal_limit_bytes,

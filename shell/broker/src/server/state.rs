@@ -110,7 +110,9 @@ impl StateCounter {
     }
 
     fn count(&self) -> StateUsage {
-        let (hub, mut usage) = (&self.hub, StateUsage::default());
+        let hub = &self.hub;
+        let of_teams = hub.view().map(|it| StateUsage::of_teams(it.image.teams()));
+        let mut usage = of_teams.unwrap_or_default();
         for index in 0..hub.shard_count() {
             if let Some(mut shard) = hub.shard(index) {
                 shard.begin_count();

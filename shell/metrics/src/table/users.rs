@@ -6,7 +6,7 @@ use crate::family::{Family, counters, gauges};
 use crate::scrape::Scrape;
 use crate::text::Series;
 
-const USER: &[&str] = &["user"];
+const USER: &[&str] = &["user", "team"];
 
 pub(super) const USERS: &[Family] = &[
     counters(
@@ -32,10 +32,13 @@ pub(super) const USERS: &[Family] = &[
 fn put(scrape: &Scrape, out: &mut Series<'_>, value: fn(Totals) -> u64) {
     let users = &scrape.store.users;
     for listed in users.iter().filter(|it| it.is_listed) {
-        out.put(&[(&*listed.user).into()], value(listed.totals));
+        out.put(
+            &[(&*listed.user).into(), listed.team.as_str().into()],
+            value(listed.totals),
+        );
     }
     let others = users.iter().filter(|it| !it.is_listed);
     if let Some(sum) = others.map(|it| it.totals).reduce(Totals::plus) {
-        out.put(&["".into()], value(sum));
+        out.put(&["".into(), "".into()], value(sum));
     }
 }
