@@ -215,6 +215,15 @@ impl ClientError {
         code.and_then(ErrorCode::from_code)
     }
 
+    /// Whether a leader has refused a batch above `max.message.bytes` or `segment.bytes`.
+    #[must_use]
+    pub fn is_too_large(&self) -> bool {
+        matches!(
+            self.code(),
+            Some(ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
+        )
+    }
+
     /// Whether the cluster has refused with a code that [`is_transient`].
     #[must_use]
     pub fn is_transient(&self) -> bool {

@@ -3,19 +3,20 @@
 //! Records wait until there are [`WINDOW_BYTES`] of them, or until a flush. Then all leaders get theirs at once. A partition has
 //! one batch under way, so a refusal can not change the order. With sequence numbers its leader sees to that, and it has five.
 
+mod queue;
 mod sending;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use bytes::Bytes;
 use chronik_client_core::calls::{self, ConfigResource, IfMissing};
 use chronik_client_core::{Answer, is_transient};
-use chronik_model::batch::{BatchBuilder, BatchSpec, BuildError, Header, ProducerState};
+use chronik_model::batch::{BatchSpec, Header, ProducerState};
 use chronik_model::compression::Codec;
 use chronik_model::{PartitionIndex, ProducerEpoch, ProducerId, TopicName};
 use serde::Serialize;
 
+use self::queue::{Entry, Queue};
 use crate::args::{Acks, CompressionArg, KeyValue};
 use crate::client::{Client, no_such_partition};
 use crate::error::{ClientError, ClientResult};
@@ -36,6 +37,8 @@ pub struct Writer<'a> {
     keyless_bytes: usize,
     /// A few records are not worth the two requests for this.
     bulk: Option<Bulk>,
+    /// Half of the smallest batch that a leader has found too large. Not every producer may read the limit of its topic.
+    learned_batch_bytes: usize,
     /// The caller's number of the record that is being added.
     number: u64,
     written: Vec<Written>,
@@ -49,24 +52,6 @@ pub struct Writer<'a> {
 struct Bulk {
     batch_bytes: usize,
     producer: Option<(ProducerId, ProducerEpoch)>,
-}
-
-/// The batches of one partition that are not known to be written.
-#[derive(Debug, Default)]
-struct Queue {
-    closed: VecDeque<Batch>,
-    /// With the number of its first record.
-    open: Option<(BatchBuilder, u64)>,
-    next_sequence: i32,
-    /// A leader takes any sequence number from a producer that it does not know.
-    is_known_to_leader: bool,
-}
-
-#[derive(Debug)]
-struct Batch {
-    bytes: Bytes,
-    count: i32,
-    first_number: u64,
 }
 
 /// What holds for all records of a [`Writer`].
@@ -139,6 +124,7 @@ impl<'a> Writer<'a> {
             pending_bytes: 0,
             keyless_bytes: 0,
             bulk: None,
+            learned_batch_bytes: usize::MAX,
             number: 0,
             written: Vec::new(),
             failure: None,
@@ -172,10 +158,7 @@ impl<'a> Writer<'a> {
     /// The numbers of the first record that is not known to be written, and of the last that was added.
     #[must_use]
     pub fn unconfirmed(&self) -> Option<(u64, u64)> {
-        let firsts = self.queues.values().filter_map(|it| {
-            let closed = it.closed.front().map(|it| it.first_number);
-            closed.or_else(|| it.open.as_ref().map(|it| it.1))
-        });
+        let firsts = self.queues.values().filter_map(Queue::first_number);
         Some((firsts.min()?, self.number))
     }
 
@@ -207,32 +190,17 @@ impl<'a> Writer<'a> {
         if key.is_none() && has_no_room(self.keyless_bytes, SMALL_BATCH_BYTES) {
             self.move_on();
         }
-        let (partition, batch_bytes) = (self.partition_of(record), self.batch_bytes());
-        let producer = self.producer();
-        let queue = self.queues.entry(partition).or_default();
-        if (queue.open.as_ref()).is_some_and(|it| has_no_room(it.0.size_bytes(), batch_bytes)) {
-            queue.close()?;
-        }
-        let spec = BatchSpec {
-            codec: codec(self.options.compression),
-            producer: producer.map(|(id, epoch)| ProducerState {
-                id,
-                epoch,
-                base_sequence: queue.next_sequence,
-            }),
-            ..BatchSpec::default()
+        let (partition, spec) = (self.partition_of(record), self.spec());
+        let batch_bytes = self.batch_bytes().min(self.learned_batch_bytes);
+        let entry = Entry {
+            number: self.number,
+            timestamp_ms: record.timestamp_ms.unwrap_or_else(now_ms),
+            key,
+            value,
+            headers: &Vec::from_iter(headers(&self.options, record.headers)),
         };
-        let new = || (BatchBuilder::new(spec), self.number);
-        let (batch, _) = queue.open.get_or_insert_with(new);
-        let headers = Vec::from_iter(headers(&self.options, record.headers));
-        let (timestamp_ms, before) = (
-            record.timestamp_ms.unwrap_or_else(now_ms),
-            batch.size_bytes(),
-        );
-        batch
-            .append(timestamp_ms, key, value, &headers)
-            .map_err(|error| not_built(&error))?;
-        let added = batch.size_bytes() - before;
+        let queue = self.queues.entry(partition).or_default();
+        let added = queue.add(&entry, spec, batch_bytes)?;
         self.pending_bytes += added;
         self.keyless_bytes += if key.is_none() { added } else { 0 };
         Ok(())
@@ -276,6 +244,19 @@ impl<'a> Writer<'a> {
         self.bulk.map_or(SMALL_BATCH_BYTES, |it| it.batch_bytes)
     }
 
+    /// Of a partition's first batch.
+    fn spec(&self) -> BatchSpec {
+        BatchSpec {
+            codec: codec(self.options.compression),
+            producer: self.producer().map(|(id, epoch)| ProducerState {
+                id,
+                epoch,
+                base_sequence: 0,
+            }),
+            ..BatchSpec::default()
+        }
+    }
+
     fn producer(&self) -> Option<(ProducerId, ProducerEpoch)> {
         self.bulk?.producer
     }
@@ -302,7 +283,7 @@ impl<'a> Writer<'a> {
         let limits = values.own.values().chain(values.inherited.values());
         let limit: usize = limits.filter_map(|it| it.parse().ok()).min()?;
         // Compression can make a batch larger.
-        Some((limit - limit / 8).clamp(SMALL_BATCH_BYTES, REQUEST_BYTES))
+        Some((limit - limit / 8).min(REQUEST_BYTES))
     }
 
     fn ask_producer(&mut self) -> Option<(ProducerId, ProducerEpoch)> {
@@ -313,24 +294,6 @@ impl<'a> Writer<'a> {
             .repeat(may_pass, ask)
             .ok()?
             .ok()
-    }
-}
-
-impl Queue {
-    fn close(&mut self) -> ClientResult<()> {
-        let Some((builder, first_number)) = self.open.take() else {
-            return Ok(());
-        };
-        let count = builder.record_count();
-        let bytes = builder.finish().map_err(|error| not_built(&error))?.into();
-        // Behind the largest number comes 0.
-        self.next_sequence = self.next_sequence.wrapping_add(count) & i32::MAX;
-        self.closed.push_back(Batch {
-            bytes,
-            count,
-            first_number,
-        });
-        Ok(())
     }
 }
 
@@ -357,10 +320,6 @@ fn size_bound<'a>(
     RECORD_OVERHEAD_BYTES + length(key) + length(value) + headers.sum::<usize>()
 }
 
-fn not_built(error: &BuildError) -> ClientError {
-    ClientError::cannot("build a batch", error)
-}
-
 const fn codec(compression: CompressionArg) -> Codec {
     match compression {
         CompressionArg::None => Codec::None,
@@ -375,7 +334,7 @@ const fn codec(compression: CompressionArg) -> Codec {
 const WINDOW_BYTES: usize = 8 << 20;
 /// The most that one request has, unless it is one record. It is the default of Kafka's `max.request.size`.
 const REQUEST_BYTES: usize = 1 << 20;
-/// Below any `max.message.bytes` that makes sense.
+/// The most that a batch has while the limit of the topic is not known.
 const SMALL_BATCH_BYTES: usize = 128 << 10;
 /// A broker may have to ask its controller for producer ids.
 const PRODUCER_PATIENCE: Duration = Duration::from_secs(2);

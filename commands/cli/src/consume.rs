@@ -71,6 +71,7 @@ fn consume(
         scratch: Decompressor::new(),
         failing: BTreeMap::new(),
         is_behind: false,
+        rounds: 0,
         member: args
             .group
             .as_ref()
@@ -102,6 +103,7 @@ struct Consumer<'a> {
     failing: BTreeMap<PartitionIndex, (Instant, Retry)>,
     /// Whether the last round has found so much that more is likely to be there.
     is_behind: bool,
+    rounds: u64,
     /// The group that shares the partitions, if any.
     member: Option<Member>,
     next_commit: Instant,
@@ -117,6 +119,8 @@ struct Position {
     started: bool,
     /// What the group knows.
     committed: Offset,
+    /// The last round that has brought a batch.
+    served: u64,
 }
 
 impl Position {
@@ -245,6 +249,7 @@ impl Consumer<'_> {
                 // A group's offset was reached by reading, once.
                 started: committed.is_some(),
                 committed: committed.unwrap_or(NOTHING_COMMITTED),
+                served: 0,
             };
             self.positions.insert(index, position);
         }
@@ -284,7 +289,11 @@ impl Consumer<'_> {
     /// Asks all leaders at once; whether records came.
     fn read_round(&mut self, wait: Duration) -> ClientResult<bool> {
         let (topic, mut asked, mut leaders) = (&self.args.topic, Vec::new(), BTreeSet::new());
-        for (index, position) in self.positions.iter().filter(|it| !it.1.is_at_end()) {
+        self.rounds += 1;
+        // A leader fills its response in this order, and only the first batch may exceed the limits (KIP-74).
+        let mut open = Vec::from_iter(self.positions.iter().filter(|it| !it.1.is_at_end()));
+        open.sort_by_key(|it| it.1.served);
+        for (index, position) in open {
             let from = FetchPosition::new((topic.clone(), *index), position.next, PARTITION_BYTES);
             let leader = self.client.leader(topic, *index)?;
             leaders.insert(leader);
@@ -352,6 +361,7 @@ impl Consumer<'_> {
                 false => self.print_batch(index, position, &batch)?,
             };
             position.next = position.next.max(next);
+            position.served = self.rounds;
             // A later batch would move a group beyond records that were not printed.
             if self.is_interrupted() || position.is_at_end() {
                 break;

@@ -12,8 +12,7 @@ use chronik_client::{
 use chronik_model::batch::{Header, OwnedRecord};
 use chronik_model::{ErrorCode, PartitionIndex, TopicName};
 
-/// A record that these refuse may have fitted its own topic because it was compressed.
-const TOO_LARGE: [ErrorCode; 2] = [ErrorCode::MessageTooLarge, ErrorCode::RecordListTooLarge];
+/// A record that is too large may have fitted its own topic because it was compressed.
 const CODECS: [CompressionArg; 3] = [
     CompressionArg::None,
     CompressionArg::Gzip,
@@ -147,7 +146,7 @@ impl Copier<'_> {
         let mut written = Ok(());
         for codec in CODECS {
             written = self.write(client, (partition, codec), record, &mut 0);
-            if !written.as_ref().is_err_and(is_too_large) {
+            if !written.as_ref().is_err_and(ClientError::is_too_large) {
                 break;
             }
         }
@@ -188,11 +187,7 @@ impl Copier<'_> {
     }
 }
 
-fn is_too_large(error: &ClientError) -> bool {
-    error.code().is_some_and(|it| TOO_LARGE.contains(&it))
-}
-
 /// Whether a record is at fault, and not the topic or the cluster.
 fn is_of_a_record(error: &ClientError) -> bool {
-    is_too_large(error) || error.code() == Some(ErrorCode::InvalidRecord)
+    error.is_too_large() || error.code() == Some(ErrorCode::InvalidRecord)
 }

@@ -59,6 +59,9 @@ impl Writer<'_> {
                 if let Some(code) = error.code() {
                     self.client.note_code(target, code.code());
                 }
+                if self.split_if_too_large(name.1, &error)? {
+                    continue;
+                }
                 match self.may_pass(&error) {
                     true => passing.get_or_insert(error),
                     false => lasting.get_or_insert(error),
@@ -132,6 +135,22 @@ impl Writer<'_> {
             base_offset,
             count: batch.count,
         });
+    }
+
+    /// Whether the first batch of a partition was refused for its size, and its records now wait in smaller ones.
+    fn split_if_too_large(
+        &mut self,
+        index: PartitionIndex,
+        error: &ClientError,
+    ) -> ClientResult<bool> {
+        let spec = self.spec();
+        let queue = self.queues.get_mut(&index).expect("its batch was sent");
+        let refused = queue.closed.front().expect("its batch still waits");
+        if refused.count == 1 || !error.is_too_large() {
+            return Ok(false);
+        }
+        self.learned_batch_bytes = self.learned_batch_bytes.min(refused.plain_bytes / 2);
+        queue.rebatch(spec, self.learned_batch_bytes).map(|()| true)
     }
 
     /// Without sequence numbers, a batch that may be written is not sent again: its records could end up in the log twice.
