@@ -11,12 +11,14 @@ from support.admin import commit, own_settings
 from support.clusters import Cluster
 from support.commands import command, json_of, output_of
 from support.harness import ChronikBroker
+from support.meter import Meter
 from support.metrics import requests_to
 from support.producing import new_producer
 
 pytestmark = pytest.mark.chronik_only
 
 SIZES = (24, 240)
+ALTER_USER_SCRAM_CREDENTIALS = 51
 
 
 def names(prefix: str, count: int) -> list[str]:
@@ -77,6 +79,7 @@ def life_of_topics(broker: ChronikBroker, size: int) -> dict[str, Counter[str]]:
     ask("topic", "delete", "--dry-run", *topics)
     effects = run("forecast deletion", {"topics": []}, "--delete-unlisted=topics", "--dry-run", status=3)["effects"]
     assert [it["lines"][0].split()[0] for it in effects] == [str(place % 3) for place in range(size)]
+    assert len(ask("group", "delete", "--dry-run", *groups)) == size
     assert [it["result"] for it in ask("group", "delete", *groups)] == ["deleted"] * size
     assert len(run("delete", {"topics": []}, "--delete-unlisted=topics", "--yes")["changes"]) == size
     return counts
@@ -121,6 +124,22 @@ def test_ten_times_the_users_quotas_and_groups_take_no_more_requests(start_broke
         return counts
 
     assert_no_growth(*map(life, SIZES))
+
+
+@pytest.mark.parametrize("answered", [0, 1])
+def test_apply_finishes_the_users_of_a_run_that_has_lost_its_connection(new_broker, monkeypatch, answered: int) -> None:
+    monkeypatch.setenv("SECRET", "s3cret")
+    broker, users, answers = new_broker(), names("u", 3), iter(range(9))
+    file = {"users": [{"name": it, "password-env": "SECRET"} for it in users]}
+    with Meter(broker) as meter:
+        broker.start()
+        meter.loses = lambda _broker, key: key == ALTER_USER_SCRAM_CREDENTIALS and next(answers) == answered
+        apply(meter.bootstrap, file, status=1)
+        apply(meter.bootstrap, file)
+        both = {"SCRAM-SHA-256": 8192, "SCRAM-SHA-512": 8192}
+        exported = json_of(meter.bootstrap, "export", "--only=users")
+        assert exported == {"users": [{"name": it, "mechanisms": both} for it in users]}
+        assert apply(meter.bootstrap, file)["changes"] == []
 
 
 def test_each_refusal_of_a_request_names_its_own_line(start_broker) -> None:

@@ -8,14 +8,16 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from confluent_kafka import Producer
 
 from search.indexing import INDEXED, wait_indexed
 from support import wire
 from support.admin import create_topic
 from support.commands import command, command_line, json_of, output_of
-from support.deadline import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import SMALL, ChronikBroker
 from support.meter import Counts, Meter
+from support.metrics import requests_to
 from support.serving import enter, scratch, serve
 from support.tools import require_tool
 
@@ -131,6 +133,9 @@ def test_search_for_the_newest(far: Far, filled: Filled, compare: Compare):
     counts, printed = far.run("search", filled.topic, "*", "-n", 10, "-f", "value")
     assert len(printed.splitlines()) == 10
     compare(counts, filled.reading)
+    # It needs the last batch of each partition, which in the other topics is much of it.
+    if filled.topic == "orders-24-small":
+        assert counts.response_bytes < filled.reading.response_bytes / 2
 
 
 def test_table_export(far: Far, filled: Filled, compare: Compare, tmp_path: Path):
@@ -157,6 +162,55 @@ def test_backup_and_restore(far: Far, filled: Filled, compare: Compare, tmp_path
     printed = output_of(far.meter.bootstrap, "consume", f"copy-{filled.topic}", "-b", "-e", "-f", "value")
     assert sorted(printed.splitlines()) == values(far.lines())
     compare(counts, far.kcat_writes(f"copy-{filled.topic}", "-K", ":"), RESTORE, has_records=False)
+
+
+def test_a_backup_of_ten_times_the_partitions_has_no_more_round_trips(far: Far, topic: str, tmp_path: Path):
+    trips = []
+    for partitions in (24, 240):
+        name = f"{topic}-{partitions}"
+        create_topic(far.meter.bootstrap, name, partitions)
+        output_of(far.meter.bootstrap, "produce", name, "-K", ":", input="\n".join(far.lines()[:1_000]))
+        created, _ = far.run("backup", "create", tmp_path / name, "--topic", name)
+        restored, _ = far.run("backup", "restore", tmp_path / name, "--as", f"copy-{name}")
+        trips.append((created.round_trips(), restored.round_trips()))
+    print(trips)
+    # Threads do not always share a round trip.
+    assert all(many <= few + 8 for few, many in zip(*trips, strict=True)), trips
+
+
+def test_mirror_check_and_verify(far: Far, filled: Filled, compare: Compare, start_broker):
+    target, source = start_broker(), ("--from", far.meter.bootstrap, "--topic", filled.topic)
+    with far.meter.counting() as counts:
+        checked = command(target.bootstrap, "mirror", "check", *source)
+    assert checked.returncode in (0, 3), checked.stderr
+    assert counts.round_trips(wire.FETCH) <= 4
+    output_of(target.bootstrap, "mirror", "create", "old", *source)
+    copied = lambda: command(target.bootstrap, "consume", filled.topic, "-b", "-e", "-f", "value").stdout.count("\n")
+    wait_until("the copy", 30, lambda: copied() == RECORDS)
+    output_of(target.bootstrap, "mirror", "pause", "old")
+    with requests_to(target) as here, far.meter.counting() as counts:
+        assert json_of(target.bootstrap, "mirror", "verify", "old")["records"] == RECORDS
+    compare(counts, filled.reading, *OF_LOGS)
+    assert here["ListOffsets"] + here["Fetch"] <= 2 * filled.reading.round_trips(), here
+
+
+@pytest.mark.parametrize("width", [1, 240])
+def test_redrive_reads_partitions_together(far: Far, filled: Filled, topic: str, width: int):
+    """The first partition of the dead letters names two records of each partition. Another group has the rest."""
+    at = far.meter.bootstrap
+    create_topic(at, topic, width)
+    output_of(at, "group", "reset-offsets", topic, "--share", "--topic", filled.topic, "--to-earliest", "--execute")
+    producer = Producer({"bootstrap.servers": at})
+    for offset in (9, 2):
+        for index in range(filled.partitions):
+            place = {"group": topic, "topic": filled.topic, "partition": index, "offset": offset}
+            producer.produce(topic, partition=0, headers={f"__dlq.errors.{k}": str(v) for k, v in place.items()})
+    for index in range(1, width):
+        producer.produce(topic, partition=index, headers={"__dlq.errors.group": "another"})
+    assert producer.flush(PATIENCE_S) == 0
+    counts, printed = far.run("group", "redrive", topic, "--from", topic, "-o", "json")
+    assert [it["originals"] for it in json.loads(printed)] == [2] * filled.partitions
+    assert counts.round_trips(*OF_LOGS) <= 2 * filled.reading.round_trips()
 
 
 def test_commands_that_need_only_offsets(far: Far, filled: Filled):

@@ -6,6 +6,7 @@ mod jobs;
 mod lag;
 mod offsets;
 mod progress;
+mod reads;
 mod redrive;
 mod reset;
 mod shared;
@@ -29,7 +30,7 @@ pub use describe::{Group, GroupMember, Position, describe};
 pub use jobs::{ChangedJobs, JobAction, JobChange, Jobs};
 pub use lag::{GroupLag, Lags, lags};
 pub use offsets::{Readers, Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets};
-pub(crate) use redrive::read_as;
+pub(crate) use reads::read_as;
 pub use redrive::{DeadLetter, DeadLetters, Redrive, Redriven, dead_letters};
 pub use reset::{Move, ResetTo, TopicSelection, reset, reset_each, reset_shared};
 pub use shared::{Records, Stored, Unfinished, has_started};
@@ -132,6 +133,19 @@ fn delete_listed(client: &mut Client, groups: &[String]) -> ClientResult<BTreeMa
         codes.extend(results.map(|it| (it.group_id.to_string(), it.error_code)));
     }
     Ok(codes)
+}
+
+/// [`check_deletion`] for each. Only a group that is not listed as empty is asked about.
+pub fn check_deletions(client: &mut Client, groups: &[String]) -> Outcomes {
+    let listed = (groups.len() > 1).then(|| list(client, &[]).ok());
+    let listed = listed.flatten().unwrap_or_default().into_iter();
+    let empty = listed.filter(|it| it.state.as_deref() == Some("Empty"));
+    let empty: BTreeSet<String> = empty.map(|it| it.group).into_btree();
+    let check = |it: &String| match empty.contains(it) {
+        true => (it.clone(), Ok(())),
+        false => (it.clone(), check_deletion(client, it)),
+    };
+    groups.iter().map(check).collect()
 }
 
 /// Whether a group could be deleted now, permissions aside.

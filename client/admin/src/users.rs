@@ -36,6 +36,10 @@ pub const MECHANISMS: Words = Words {
     ],
 };
 
+/// The iterations of a user's first mechanism while [`store_passwords`] has not stored the others. A request takes one
+/// mechanism of a user, and nothing else would tell an interrupted run from a user who is to have only one.
+pub const UNFINISHED_ITERATIONS: u32 = DEFAULT_ITERATIONS - 1;
+
 described! {
     /// One way for a user to log in.
     #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -227,7 +231,12 @@ pub fn store_passwords(
     let mut all = Vec::with_capacity(users.len());
     for &(user, mechanisms, password) in users {
         let what = format!("set the password of user {}", plain(user));
-        let edits = mechanisms.iter().map(|(&mechanism, &iterations)| {
+        let mut steps = Vec::from_iter(mechanisms.iter().map(|it| (*it.0, *it.1)));
+        if let [(first, iterations @ DEFAULT_ITERATIONS), _, ..] = steps.as_mut_slice() {
+            let last = (*first, std::mem::replace(iterations, UNFINISHED_ITERATIONS));
+            steps.push(last);
+        }
+        let edits = steps.into_iter().map(|(mechanism, iterations)| {
             let new = Credential {
                 user: user.to_owned(),
                 mechanism,

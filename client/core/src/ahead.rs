@@ -22,7 +22,7 @@ const PIECE_BYTES: usize = 256 << 10;
 const USUAL_BATCH_BYTES: usize = 1 << 20;
 /// The size of a record until one was seen.
 const GUESSED_BYTES: usize = 1 << 10;
-/// A reader that may stop early gets at most so many times what it has fetched so far.
+/// A reader that may stop early gets at most so many times what it is done with, beside its next steps.
 const GROWTH: usize = 4;
 
 /// The batches that one reader has fetched ahead.
@@ -36,6 +36,8 @@ pub struct ReadAhead {
     seen: Sizes,
     /// What the last round has brought.
     round_bytes: usize,
+    /// Of the batches that the reader is done with.
+    used_bytes: usize,
 }
 
 /// The memory of a [`ReadAhead`]. It takes `held_bytes`, and during a round twice `round_bytes` more.
@@ -119,6 +121,7 @@ impl ReadAhead {
             failed: BTreeSet::new(),
             seen: Sizes::default(),
             round_bytes: 0,
+            used_bytes: 0,
         }
     }
 
@@ -161,7 +164,7 @@ impl ReadAhead {
         let limits = self.limits;
         let all_bytes = match limits.reads_all {
             true => 2 * limits.round_bytes,
-            false => (2 * limits.round_bytes).min(self.seen.bytes.saturating_mul(GROWTH)),
+            false => (2 * limits.round_bytes).min(self.used_bytes.saturating_mul(GROWTH)),
         };
         let share_bytes = (all_bytes / upcoming.len().max(1)).min(PARTITION_BYTES);
         let (mut positions, mut asked_bytes, mut held_bytes) = (Vec::new(), 0, 0);
@@ -245,7 +248,9 @@ impl ReadAhead {
             };
             log.pieces.retain(|end, piece| {
                 let mut wanted = it.ranges.iter().chain([&it.later]);
-                wanted.any(|it| it.start.max(piece.start) < it.end.min(*end))
+                let is_wanted = wanted.any(|it| it.start.max(piece.start) < it.end.min(*end));
+                self.used_bytes += if is_wanted { 0 } else { piece.bytes.len() };
+                is_wanted
             });
             let mut bytes = log.pieces.values().map(|it| it.bytes.len()).sum();
             if bytes > room {
@@ -301,6 +306,18 @@ impl ReadAhead {
 }
 
 impl Upcoming {
+    /// All of these offsets, from their start on.
+    #[must_use]
+    pub fn forwards(partition: PartitionName, offsets: Range<Offset>) -> Self {
+        Self {
+            partition,
+            ranges: vec![offsets],
+            later: Range::default(),
+            is_backwards: false,
+            step_offsets: usize::MAX,
+        }
+    }
+
     /// So many of the offsets that are read first. A small rest of a range goes with them.
     fn nearest(&self, offsets: usize) -> impl Iterator<Item = Range<Offset>> {
         let mut left = offsets.max(1);

@@ -53,6 +53,21 @@ impl<A: Api, T> TypedCall<A, T> {
         }
     }
 
+    /// The same call with another answer. That is made as soon as the response arrives, so many calls need not hold theirs.
+    #[must_use]
+    pub fn map<U>(self, change: impl Fn(T) -> U + 'static) -> TypedCall<A, U>
+    where
+        A: 'static,
+        T: 'static,
+    {
+        let read = self.read;
+        TypedCall {
+            request: self.request,
+            versions: self.versions,
+            read: Box::new(move |response| change(read(response))),
+        }
+    }
+
     /// The request, for a tagged field of Chronik's own.
     pub const fn request_mut(&mut self) -> &mut A {
         &mut self.request

@@ -1,5 +1,6 @@
 //! Batches of partitions, from their leaders.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -18,6 +19,9 @@ use crate::error::ClientResult;
 
 /// The most rounds for one batch. A leader answers with what it has, while that batch is on its way from a bucket.
 const MAX_ROUNDS: usize = 16;
+/// A reader that goes backwards is sent what lies before its batch too. After so many rounds it asks for that batch itself, as
+/// the others may not fit its memory, and would be fetched again and again.
+const WIDE_ROUNDS: usize = 2;
 
 /// How partitions are read. It asks once: how long to wait for another leader is its caller's choice.
 #[derive(Debug, Clone, Copy)]
@@ -106,6 +110,40 @@ impl Reader {
         found
     }
 
+    /// What `digest` makes of the batches at each offset. Each has a Fetch of its own, so its first batch comes whole, and all are
+    /// under way together. `None` where the leader is not in memory, or has not sent them.
+    pub fn sample_each<T: 'static>(
+        self,
+        client: &mut Client,
+        places: &[(PartitionName, Offset)],
+        digest: fn(&[u8]) -> T,
+    ) -> Vec<Option<T>> {
+        let mut found = Vec::from_iter(places.iter().map(|_| None));
+        let (mut calls, mut asked) = (Vec::new(), Vec::new());
+        for ((name, from), place) in places.iter().zip(&mut found) {
+            let Some(leader) = client.known_leader(&name.0, name.1) else {
+                continue;
+            };
+            let options = FetchOptions {
+                isolation: self.isolation.into(),
+                wait: self.wait,
+                ..FetchOptions::up_to(self.max_bytes)
+            };
+            let position = FetchPosition::new(name.clone(), *from, self.max_bytes);
+            let call = calls::fetch(options, &[position])
+                .map(move |it| Some(digest(&it.partitions.into_values().next()?.ok()?.records)));
+            calls.push((Target::Broker(leader), call));
+            asked.push(place);
+        }
+        for (place, answer) in asked
+            .into_iter()
+            .zip(client.call_all(&calls, InFlight::READS))
+        {
+            *place = answer.ok().flatten();
+        }
+        found
+    }
+
     /// Fetches until `ahead` has the batch at `from` of the first of `upcoming`, and with it what the others need next. If that
     /// fails, the caller reads by itself, and learns why.
     pub fn read_ahead(
@@ -123,11 +161,18 @@ impl Reader {
             max_bytes: i32::try_from(ahead.limits().round_bytes).unwrap_or(i32::MAX),
             wait: Duration::ZERO,
         };
-        for _ in 0..MAX_ROUNDS {
+        let mut upcoming = Cow::Borrowed(upcoming);
+        for round in 0..MAX_ROUNDS {
             if !ahead.lacks(needed, from) || target_of(client, needed).is_none() {
                 return;
             }
-            let planned = ahead.plan(upcoming, |it| target_of(client, it).is_some());
+            if round == WIDE_ROUNDS
+                && let Some(first) = upcoming.to_mut().first_mut()
+                && let Some(range) = first.ranges.first_mut()
+            {
+                (range.start, first.is_backwards) = (from, false);
+            }
+            let planned = ahead.plan(&upcoming, |it| target_of(client, it).is_some());
             let routed = |it: FetchPosition| target_of(client, &it.key).map(|target| (it, target));
             let positions = Vec::from_iter(planned.into_iter().filter_map(routed));
             let (answers, mut has_any) = (reader.read_all(client, &positions), false);

@@ -125,7 +125,8 @@ fn copy_topics(
             previous: earlier.and_then(|it| it.partitions.get(at)),
         }));
     }
-    let copied = copier.copy_all(cluster, &jobs)?;
+    let mut copied = copier.copy_all(cluster, &jobs)?;
+    copy::note_overtaken(cluster, &jobs, &mut copied);
     check_same_topics(cluster, &cut.topics)?;
     let overtaken = jobs.iter().zip(&copied).find(|it| it.1.is_overtaken);
     let overtaken = overtaken.map(|(job, _)| format!("{} [{}]", job.topic.name, job.index));

@@ -49,9 +49,8 @@ pub(crate) fn run(
         GroupCommand::Redrive(args) => redrive(args, client),
         GroupCommand::Relay(args) => relay::run(args, client, globals).map(|()| Output::streamed()),
         GroupCommand::Delete { groups, dry_run } => {
-            let check = |it: &String| (it.clone(), groups::check_deletion(client, it));
             let outcomes = match dry_run {
-                true => groups.iter().map(check).collect(),
+                true => groups::check_deletions(client, groups),
                 false => groups::delete(client, groups)?,
             };
             of_outcomes("group", unless_dry(*dry_run, "deleted"), outcomes, None)

@@ -293,7 +293,7 @@ fn leaders(client: &mut Client, positions: &[(Position, Progress)]) -> ClientRes
 }
 
 impl Position {
-    fn name(&self) -> Option<PartitionName> {
+    pub(super) fn name(&self) -> Option<PartitionName> {
         let topic = TopicName::new(&self.topic).ok()?;
         Some((topic, PartitionIndex(self.partition)))
     }

@@ -15,21 +15,18 @@ mod taken;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::time::Duration;
 
 use chronik_client::{
-    Client, ClientError, ClientResult, Fetched, Isolation, KnownOffsets, Reader, call_coordinator,
-    check, described, parse_offset, parse_partition, parse_topic,
+    Client, ClientError, ClientResult, Isolation, KnownOffsets, call_coordinator, check, described,
+    parse_offset, parse_partition, parse_topic,
 };
 use chronik_client_core::calls::{self, CommittedOffset, EARLIEST, IfMissing, LATEST};
-use chronik_model::batch::{
-    Aborted, BatchError, Header, OwnedRecord, RecordView, batches, records,
-};
-use chronik_model::compression::{DecompressLimits, Decompressor};
+use chronik_model::batch::{Header, OwnedRecord, RecordView};
 use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
 use self::taken::Taken;
+use super::reads::Reads;
 use super::{Copier, CopyOutcome, RecordCopy, TopicSelection, shared, stored_offsets};
 use crate::configs::{self, ConfigResource};
 pub use letters::{DeadLetter, DeadLetters, dead_letters};
@@ -123,6 +120,7 @@ struct Originals {
     sources: BTreeMap<Source, Offset>,
     /// The batch that was read last, with its place.
     last_read: Option<(Source, Vec<OwnedRecord>)>,
+    reads: Reads,
 }
 
 impl Redrive {
@@ -166,9 +164,7 @@ impl Redrive {
             self.check_letters(client, from)?;
         }
         let mut run = Run::new(self, client)?;
-        for (it, (_, stored)) in given_up {
-            run.take_given_up((&(it.topic, it.partition), Offset(it.offset)), &stored)?;
-        }
+        run.take_all_given_up(given_up)?;
         if let Some(from) = &from {
             run.take_letters(from)?;
         }
@@ -226,6 +222,7 @@ impl<'a> Run<'a> {
             true => Vec::new(),
             false => stored_offsets(self.client, &progress_group(&redrive.group))?,
         };
+        let mut wanted = Vec::new();
         for (index, mut offsets, taken) in parts(self.client, from, &stored)? {
             if !redrive.from_beginning {
                 offsets.start = taken.first_left();
@@ -237,13 +234,19 @@ impl<'a> Run<'a> {
                 Some(_) => continue,
                 None => {}
             }
-            self.take_partition((from, index), offsets, taken)?;
+            wanted.push((index, offsets, taken));
+        }
+        let planned = wanted.iter().map(|it| ((from.clone(), it.0), it.1.clone()));
+        let mut reads = Reads::new(Isolation::ReadUncommitted, planned);
+        for (index, offsets, taken) in wanted {
+            self.take_partition(&mut reads, (from, index), offsets, taken)?;
         }
         Ok(())
     }
 
     fn take_partition(
         &mut self,
+        reads: &mut Reads,
         (topic, index): (&TopicName, PartitionIndex),
         offsets: Range<Offset>,
         mut taken: Taken,
@@ -252,7 +255,14 @@ impl<'a> Run<'a> {
         // From `since` on, no dead letter of the group is left.
         let (mut next, mut since) = (offsets.start, offsets.start);
         while next < offsets.end {
-            let (letters, behind) = read_letters(self.client, (topic, index), next..offsets.end)?;
+            let (letters, behind) =
+                read_letters(self.client, reads, (topic, index), next..offsets.end)?;
+            let open = letters.iter().map(OwnedRecord::view);
+            let open = open.filter(|it| redrive.from_beginning || !taken.contains(it.offset));
+            let origins = open.filter_map(|it| origin(&it, &redrive.group));
+            let is_wanted = |it: &TopicName| redrive.topic.as_ref().is_none_or(|only| only == it);
+            self.originals
+                .expect(origins.filter(|it| is_wanted(&it.0.0)));
             for letter in letters.iter().map(OwnedRecord::view) {
                 let Some(origin) = origin(&letter, &redrive.group) else {
                     continue;
@@ -413,7 +423,20 @@ impl Originals {
         Ok(Self {
             sources: sources.into_btree(),
             last_read: None,
+            reads: Reads::new(Isolation::ReadUncommitted, []),
         })
+    }
+
+    /// These places are likely to be looked for next.
+    fn expect(&mut self, origins: impl Iterator<Item = (Source, Offset)>) {
+        let known = origins.filter(|it| self.sources.contains_key(&it.0));
+        let planned = known.map(|((topic, index), at)| {
+            (
+                (topic, PartitionIndex(index)),
+                at..Offset(at.0.saturating_add(1)),
+            )
+        });
+        self.reads = Reads::new(Isolation::ReadUncommitted, planned);
     }
 
     /// Whether the group has finished all records up to this one.
@@ -429,7 +452,9 @@ impl Originals {
         (source, offset): (&Source, Offset),
     ) -> ClientResult<Option<OwnedRecord>> {
         if self.known(source, offset).is_none() && self.sources.contains_key(source) {
-            let read = read(client, (&source.0, PartitionIndex(source.1)), offset)?;
+            let read = self
+                .reads
+                .read(client, (&source.0, PartitionIndex(source.1)), offset)?;
             self.last_read = read.map(|(records, _)| (source.clone(), records));
         }
         let timestamp_ms = header(letter, "timestamp").and_then(|it| it.parse::<i64>().ok());
@@ -506,10 +531,11 @@ fn parts(
 /// The first records of these offsets, and the offset behind them.
 fn read_letters(
     client: &mut Client,
+    reads: &mut Reads,
     (topic, index): (&TopicName, PartitionIndex),
     offsets: Range<Offset>,
 ) -> ClientResult<(Vec<OwnedRecord>, Offset)> {
-    let Some((mut letters, behind)) = read(client, (topic, index), offsets.start)? else {
+    let Some((mut letters, behind)) = reads.read(client, (topic, index), offsets.start)? else {
         let what = format!("read {topic} [{}] from offset {}", index.0, offsets.start);
         return Err(ClientError::cannot(what, "it is gone").advising(". Run the command again"));
     };
@@ -542,70 +568,4 @@ fn origin(letter: &RecordView<'_>, group: &str) -> Option<(Source, Offset)> {
     let topic = TopicName::new(header("topic")?).ok()?;
     let offset = header("offset")?.parse().ok().filter(|it| *it >= 0)?;
     Some(((topic, header("partition")?.parse().ok()?), Offset(offset)))
-}
-
-fn read(
-    client: &mut Client,
-    partition: (&TopicName, PartitionIndex),
-    offset: Offset,
-) -> ClientResult<Option<(Vec<OwnedRecord>, Offset)>> {
-    read_as(client, partition, offset, Isolation::ReadUncommitted)
-}
-
-/// The records from the batch with an offset on, about [`PENDING_BYTES`] of them, and the offset behind them. `None` if the
-/// partition has nothing there.
-pub(crate) fn read_as(
-    client: &mut Client,
-    (topic, index): (&TopicName, PartitionIndex),
-    offset: Offset,
-    isolation: Isolation,
-) -> ClientResult<Option<(Vec<OwnedRecord>, Offset)>> {
-    let reader = Reader {
-        isolation,
-        max_bytes: 64 << 10,
-        wait: Duration::from_millis(500),
-    };
-    let what = &format!("read {topic} [{}] from offset {offset}", index.0);
-    let (bytes, aborted) =
-        client.ask_leader(topic, index, ClientError::is_nobody, |client, leader| {
-            let again = ErrorCode::ThrottlingQuotaExceeded.code();
-            match reader.read(client, leader, topic, (index, offset))? {
-                // A client above its quota gets nothing, and so does one whose records come from a bucket.
-                Some(Fetched::Batches {
-                    bytes, stable_end, ..
-                }) if bytes.is_empty() && offset < stable_end => {
-                    Err(ClientError::refused(what, again, None))
-                }
-                None => Err(ClientError::refused(what, again, None)),
-                Some(Fetched::Batches { bytes, aborted, .. }) => Ok((bytes, aborted)),
-                Some(Fetched::OutOfRange) => Ok((bytes::Bytes::new(), Vec::new())),
-                Some(Fetched::Refused(code)) => Err(ClientError::refused(what, code, None)),
-            }
-        })?;
-    unpack(&bytes, aborted).map_err(|error| ClientError::cannot(what, error))
-}
-
-fn unpack(
-    bytes: &[u8],
-    mut aborted: Vec<Aborted>,
-) -> Result<Option<(Vec<OwnedRecord>, Offset)>, BatchError> {
-    let (mut all, mut behind, mut size_bytes) = (Vec::new(), None, 0);
-    let mut scratch = Decompressor::new();
-    for batch in batches(bytes) {
-        let batch = batch?;
-        batch.check_crc()?;
-        behind = Some(batch.header().next_offset());
-        if Aborted::covers(&mut aborted, batch.header()) || batch.header().is_control() {
-            continue;
-        }
-        for record in records(&batch, &mut scratch, DecompressLimits::of_topic(0))? {
-            let record = OwnedRecord::from(&record?);
-            size_bytes += record.size_bytes();
-            all.push(record);
-        }
-        if size_bytes >= PENDING_BYTES {
-            break;
-        }
-    }
-    Ok(behind.map(|behind| (all, behind)))
 }

@@ -1,5 +1,7 @@
 //! Which records of a share group become due next, and which keys hold up most. Leaders know only offsets, so it reads the topic.
 
+use std::ops::Range;
+
 use chronik_client::{
     Client, ClientError, ClientResult, Isolation, described, now_ms, parse_topic,
 };
@@ -8,7 +10,7 @@ use chronik_model::{Offset, PartitionIndex};
 use chronik_protocol::own::shares::{Details, WaitingBlock};
 use serde::Serialize;
 
-use super::redrive::read_as;
+use super::reads::Reads;
 use super::{Group, Position};
 
 const MOST_DUE: usize = 100;
@@ -66,6 +68,8 @@ impl Group {
         };
         blocks.sort_unstable_by_key(|(it, _, _)| (it.earliest_ms, it.start));
         let (mut found, began_ms) = (Vec::<WaitingRecord>::new(), now_ms());
+        let first = blocks.iter().take(MOST_DUE);
+        let mut reads = reads_of(first.map(|it| ((it.1, it.2), it.0.start..it.0.end)));
         for (block, position, details) in blocks {
             let last = found.get(MOST_DUE - 1);
             if last.is_some_and(|it| it.due_ms <= due_ms(position, block.earliest_ms)) {
@@ -77,7 +81,7 @@ impl Group {
                     let what = format!("read all of {} that is due next", position.topic);
                     return Err(ClientError::cannot(what, "the timeout is over"));
                 }
-                let Some((records, behind)) = read(client, (position, details), next)? else {
+                let Some((records, behind)) = read(client, &mut reads, position, next)? else {
                     break;
                 };
                 for record in records.iter().map(OwnedRecord::view) {
@@ -115,8 +119,9 @@ impl Group {
             }
         }
         let mut found = Vec::new();
+        let mut reads = reads_of(keys.iter().map(|it| (it.0, it.1..it.1.next())));
         for (place, offset, blocked) in keys {
-            let (records, _) = read(client, place, offset)?.unwrap_or_default();
+            let (records, _) = read(client, &mut reads, place.0, offset)?.unwrap_or_default();
             let record = (records.iter().map(OwnedRecord::view)).find(|it| it.offset == offset);
             found.push(BlockingKey {
                 topic: place.0.topic.clone(),
@@ -148,18 +153,28 @@ fn is_waiting(block: &WaitingBlock, details: &Details, place: (i64, Offset)) -> 
     place.1 < block.end && place.0 > block.cursor_ms && !details.cancelled.iter().any(is_cancelled)
 }
 
-fn read(
-    client: &mut Client,
-    (position, details): (&Position, &Details),
-    offset: Offset,
-) -> ClientResult<Option<(Vec<OwnedRecord>, Offset)>> {
-    let topic = parse_topic(&position.topic).map_err(ClientError::Usage)?;
-    let isolation = match details.is_read_committed {
+/// For these offsets of partitions of one group.
+fn reads_of<'a>(
+    planned: impl Iterator<Item = ((&'a Position, &'a Details), Range<Offset>)>,
+) -> Reads {
+    let mut planned = planned.peekable();
+    let isolation = match planned.peek().is_some_and(|it| it.0.1.is_read_committed) {
         true => Isolation::ReadCommitted,
         false => Isolation::ReadUncommitted,
     };
+    let named = planned.filter_map(|((it, _), offsets)| Some((it.name()?, offsets)));
+    Reads::new(isolation, named)
+}
+
+fn read(
+    client: &mut Client,
+    reads: &mut Reads,
+    position: &Position,
+    offset: Offset,
+) -> ClientResult<Option<(Vec<OwnedRecord>, Offset)>> {
+    let topic = parse_topic(&position.topic).map_err(ClientError::Usage)?;
     let partition = (&topic, PartitionIndex(position.partition));
-    read_as(client, partition, offset, isolation)
+    reads.read(client, partition, offset)
 }
 
 pub(super) fn key_text(key: &[u8]) -> String {

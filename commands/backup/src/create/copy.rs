@@ -46,6 +46,8 @@ pub(super) struct Copied {
     /// Whether the files may not have what the partition had at the cut. Compaction may have removed a record before it was read,
     /// for a newer one behind the end, and its key would be lost. Or the log has lost records.
     pub(super) is_overtaken: bool,
+    /// Whether compaction has removed some of what was read. Then it is overtaken if the log has grown.
+    may_lack_keys: bool,
     /// What the operator should know.
     pub(super) notes: Vec<String>,
 }
@@ -178,6 +180,7 @@ impl Copier<'_> {
         Ok(Copied {
             partition,
             is_overtaken: false,
+            may_lack_keys: false,
             notes: Vec::new(),
         })
     }
@@ -223,10 +226,7 @@ impl Copier<'_> {
                 return Err(copy.unreadable("it has changed under two copies in a row"));
             }
         }
-        if copy.has_gaps && is_compacted(job.topic) {
-            let end = cluster.mark((&copy.name, job.index), LogMark::uncommitted(LATEST))?;
-            is_overtaken |= end > copy.partition.end;
-        }
+        let may_lack_keys = copy.has_gaps && is_compacted(job.topic);
         let mut partition = copy.partition;
         partition.files.retain(|file| file.end > partition.start);
         if is_full {
@@ -239,8 +239,24 @@ impl Copier<'_> {
         Ok(Copied {
             partition,
             is_overtaken,
+            may_lack_keys,
             notes: notes.collect(),
         })
+    }
+}
+
+/// Compares the copies that may lack keys with the ends of their logs. One whose leader does not tell needs another cut too.
+pub(super) fn note_overtaken(cluster: &mut Cluster, jobs: &[Job<'_>], copies: &mut [Copied]) {
+    let doubtful = jobs.iter().zip(copies).filter(|it| it.1.may_lack_keys);
+    let (names, doubtful): (Vec<_>, Vec<_>) = doubtful
+        .map(|(job, it)| ((job.topic.topic_name(), PartitionIndex(job.index)), it))
+        .unzip();
+    let mark = LogMark::uncommitted(LATEST);
+    let ends = cluster.known_marks(&names, [mark]);
+    for (name, copied) in names.iter().zip(doubtful) {
+        let end = ends.get(name).map(|&[end]| end);
+        let end = end.or_else(|| cluster.mark((&name.0, name.1.0), mark).ok());
+        copied.is_overtaken |= end.is_none_or(|it| it > copied.partition.end);
     }
 }
 

@@ -216,10 +216,12 @@ impl Planner<'_> {
         let (none, mut has_unused_password) = (BTreeMap::new(), false);
         for (name, user) in &self.wanted.users {
             let old = self.current.users.get(name).unwrap_or(&none);
+            let is_unfinished = |it: &u32| *it == chronik_admin::users::UNFINISHED_ITERATIONS;
+            let is_new = old.is_empty() || old.values().any(is_unfinished);
             let usual = MECHANISMS
                 .names
                 .iter()
-                .filter(|it| old.is_empty() || old.contains_key(*it));
+                .filter(|it| is_new || old.contains_key(*it));
             let listed = user
                 .mechanisms
                 .clone()
@@ -230,7 +232,7 @@ impl Planner<'_> {
                 new.insert(
                     mechanism,
                     iterations
-                        .or_else(|| old.get(mechanism).copied())
+                        .or_else(|| old.get(mechanism).copied().filter(|it| !is_unfinished(it)))
                         .unwrap_or(DEFAULT_ITERATIONS),
                 );
             }

@@ -107,14 +107,15 @@ fn topic(cluster: &mut Cluster, topic: &chronik_client::Topic, extents: Vec<Exte
         all.extend(own);
         all
     });
+    let starts = topic.partitions.iter().zip(&extents);
+    let starts = starts.filter_map(|(it, extent)| Some((it.index.0, extent.as_ref().ok()?.0)));
+    let mut samples = cluster.samples(&topic.name, &Vec::from_iter(starts));
     let partitions = topic.partitions.iter().zip(extents).map(|(it, extent)| {
         let named = (&topic.name, it.index.0);
+        let mut sample = || seen(samples.remove(&named.1).expect("it has a start"));
         let (sample, transactions): (Seen<Sample>, _) = match extent {
-            Ok((start, true)) => (
-                seen(cluster.sample(named, start)),
-                seen(cluster.open_transactions(named)),
-            ),
-            Ok((start, false)) => (seen(cluster.sample(named, start)), Ok(Vec::new())),
+            Ok((_, true)) => (sample(), seen(cluster.open_transactions(named))),
+            Ok((_, false)) => (sample(), Ok(Vec::new())),
             Err(why) => (
                 Err(Unseen::Failed(why)),
                 Err(Unseen::Failed("they can not be read".to_owned())),
@@ -141,12 +142,15 @@ fn topic(cluster: &mut Cluster, topic: &chronik_client::Topic, extents: Vec<Exte
 /// Asks what only a mirror needs.
 fn try_mirror(cluster: &mut Cluster, name: &TopicName, topic: &mut Topic) {
     topic.fence = seen(cluster.try_fence(name));
+    let last = |it: &Partition| Some((it.index, it.sample.as_ref().ok()?.first?.last_offset().0));
+    let lasts = Vec::from_iter(topic.partitions.iter().filter_map(last));
+    let mut samples = cluster.samples(name, &lasts);
     for partition in &mut topic.partitions {
-        let Ok(sample) = &mut partition.sample else {
+        let (Ok(sample), Some(again)) = (&mut partition.sample, samples.remove(&partition.index))
+        else {
             continue;
         };
-        let Some(first) = sample.first else { continue };
-        match seen(cluster.sample((name, partition.index), first.last_offset().0)) {
+        match seen(again) {
             Ok(again) => sample.compare(&again),
             Err(why) => partition.sample = Err(why),
         }

@@ -1,9 +1,10 @@
 //! `mirror verify`: reads both clusters as a consumer, and has [`chronik_mirror::verify`] compare each partition.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use chronik_client::calls::PartitionName;
 use chronik_client::{
     Aborted, BrokerAddress, EARLIEST, LATEST, LogMark, Retry, Topic, parse_duration, parse_rate,
     system,
@@ -12,7 +13,7 @@ use chronik_mirror::document::Document;
 use chronik_mirror::quarantine;
 use chronik_mirror::verify::{Batch, Extent, Logs, Outcome, Side, Wish, compare};
 use chronik_model::batch::batches;
-use chronik_model::{IntoBTree, TopicId, TopicName};
+use chronik_model::{IntoBTree, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::own::mirror::{DescribedTopic, Mirrored, Phase};
 use clap::Args;
 use serde_json::json;
@@ -24,7 +25,7 @@ use crate::error::CommandError::{self, Usage};
 use crate::error::CommandResult;
 use crate::output::Output;
 use crate::report::{Report, count, size};
-use crate::transfer::cluster::{Cluster, Owner, Read};
+use crate::transfer::cluster::{Cluster, Owner, Read, SharedReads};
 use crate::transfer::selection::Selection;
 use crate::transfer::work::Work;
 
@@ -108,19 +109,38 @@ fn pass(
     }
     let work = Work::new(("read", "partitions"), args.rate);
     let [there, here] = &mut clusters;
+    let names = Vec::from_iter(plan.jobs.iter().map(Job::name));
+    // In this order the source is never behind its copy.
+    let (ours, theirs) = (
+        here.known_marks(&names, MARKS),
+        there.known_marks(&names, MARKS),
+    );
+    let marks = |it: &Job| Some([*theirs.get(&it.name())?, *ours.get(&it.name())?]);
+    let planned = plan.jobs.iter().filter_map(|job| {
+        let [[start, end, _], [own_start, own_end, _]] = marks(job)?;
+        let end = end.min(own_end).min(job.wish.cutover.unwrap_or(end));
+        Some((
+            job.name(),
+            Offset(start.max(own_start).max(job.wish.from))..Offset(end),
+        ))
+    });
+    let planned = Vec::from_iter(planned);
     let (there, here) = (there.others().map_err(source_failure)?, here.others()?);
+    let reads = [there(), here()].map(|it| SharedReads::new(it, planned.clone(), &work));
     let outcomes = work.run(
         &plan.jobs,
         || [there(), here()],
         |clusters, job| {
-            compare(
-                &mut Partition {
-                    clusters,
-                    job,
-                    work: &work,
-                },
-                job.wish,
-            )
+            let mut partition = Partition {
+                clusters,
+                reads: &reads,
+                first_marks: marks(job).map_or([None; 2], |it| it.map(Some)),
+                job,
+                work: &work,
+            };
+            let outcome = compare(&mut partition, job.wish);
+            partition.end_reads_ahead();
+            outcome
         },
     )?;
     let ends = outcomes.iter().map(|it| it.offsets.end);
@@ -185,22 +205,22 @@ fn plan(
         )));
     }
     let mut plan = Plan::default();
-    for source in sources
+    sources.retain(|it| args.topics.has(it.name.as_str()));
+    let copied = sources
         .iter()
-        .filter(|it| args.topics.has(it.name.as_str()))
-    {
+        .filter(|it| copies.contains_key(it.name.as_str()));
+    let compacted = compacted(clusters, &Vec::from_iter(copied.map(|it| &it.name)))?;
+    for source in &sources {
         let Some((copy, mirrored)) = copies.remove(source.name.as_str()) else {
             plan.missing
                 .push(format!("topic {} is not copied", source.name));
             continue;
         };
-        let mut wish = Wish::default();
-        for cluster in &mut *clusters {
-            let (own, inherited) = cluster.settings(Owner::Topic(&source.name))?;
-            let policy = own.get(POLICY).or_else(|| inherited.get(POLICY));
-            wish.is_compacted |= policy.is_some_and(|it| it.contains("compact"));
-        }
-        wish.may_start_later = document.since_ms.is_some();
+        let wish = Wish {
+            is_compacted: compacted.contains(&source.name),
+            may_start_later: document.since_ms.is_some(),
+            ..Wish::default()
+        };
         plan.add(source, (&copy, &mirrored), wish);
     }
     for (name, (_, mirrored)) in copies.iter().filter(|it| args.topics.has(it.0)) {
@@ -214,6 +234,33 @@ fn plan(
         ));
     }
     Ok(plan)
+}
+
+/// Those of these topics that either side compacts.
+fn compacted(
+    clusters: &mut [Cluster; 2],
+    topics: &[&TopicName],
+) -> Result<BTreeSet<TopicName>, CommandError> {
+    let owners = Vec::from_iter(topics.iter().map(|it| Owner::Topic(it)));
+    let mut found = BTreeSet::new();
+    for cluster in clusters {
+        for (&topic, settings) in topics.iter().zip(cluster.settings_of_each(&owners)) {
+            let (own, inherited) = settings?;
+            let policy = own.get(POLICY).or_else(|| inherited.get(POLICY));
+            found.extend(
+                policy
+                    .filter(|it| it.contains("compact"))
+                    .map(|_| topic.clone()),
+            );
+        }
+    }
+    Ok(found)
+}
+
+impl Job {
+    fn name(&self) -> PartitionName {
+        (self.topic.clone(), PartitionIndex(self.partition.1))
+    }
 }
 
 impl Plan {
@@ -296,26 +343,35 @@ fn report(plan: Plan, outcomes: &[Outcome], bytes: u64) -> Report {
 struct Partition<'a> {
     /// By side.
     clusters: &'a mut [Cluster; 2],
+    reads: &'a [SharedReads; 2],
+    /// The [`MARKS`] that were asked for all partitions together, until the comparison has taken them.
+    first_marks: [Option<[i64; 3]>; 2],
     job: &'a Job,
     work: &'a Work,
+}
+
+impl Partition<'_> {
+    fn end_reads_ahead(&self) {
+        for reads in self.reads {
+            reads.finish((&self.job.topic, self.job.partition.1));
+        }
+    }
 }
 
 impl Logs for Partition<'_> {
     type Error = CommandError;
 
     fn extent(&mut self, side: Side) -> Result<Extent, CommandError> {
-        let (cluster, named) = (
-            &mut self.clusters[side as usize],
-            (&self.job.topic, self.job.partition.1),
-        );
-        let marks = [
-            LogMark::committed(EARLIEST),
-            LogMark::committed(LATEST),
-            LogMark::uncommitted(LATEST),
-        ];
-        let [start, stable_end, end] = cluster
-            .marks(named, marks)
-            .map_err(|it| failure(side, it))?;
+        let named = (&self.job.topic, self.job.partition.1);
+        let [start, stable_end, end] = match self.first_marks[side as usize].take() {
+            Some(marks) => marks,
+            None => {
+                // The comparison looks again, so it needs the logs as they are now.
+                self.end_reads_ahead();
+                let marks = self.clusters[side as usize].marks(named, MARKS);
+                marks.map_err(|it| failure(side, it))?
+            }
+        };
         Ok(Extent {
             start,
             stable_end,
@@ -325,7 +381,11 @@ impl Logs for Partition<'_> {
 
     fn read(&mut self, side: Side, from: i64) -> Result<Vec<Batch>, CommandError> {
         let named = (&self.job.topic, self.job.partition.1);
-        let read = self.clusters[side as usize].fetch(named, from, self.job.wish.is_compacted);
+        let (reads, cluster) = (
+            &self.reads[side as usize],
+            &mut self.clusters[side as usize],
+        );
+        let read = reads.fetch(cluster, named, from, self.job.wish.is_compacted);
         let Read::Batches(log, mut aborted) = read.map_err(|it| failure(side, it))? else {
             return Ok(Vec::new());
         };
@@ -354,6 +414,12 @@ fn failure(side: Side, error: chronik_client::ClientError) -> CommandError {
     }
 }
 
+/// Those of an [`Extent`].
+const MARKS: [LogMark; 3] = [
+    LogMark::committed(EARLIEST),
+    LogMark::committed(LATEST),
+    LogMark::uncommitted(LATEST),
+];
 const POLICY: &str = "cleanup.policy";
 /// A topic or a partition that the source has just created is no difference.
 const NEW_TOPICS_FOLLOW: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 //! Which record of a queue holds up the retention or the compaction of its topic.
 
-use chronik_client::{Client, Isolation, list_offset, now_ms, quoted};
+use chronik_client::{Client, Isolation, LogMark, now_ms, offsets_at_once, quoted};
 use chronik_model::{Offset, PartitionIndex, TopicName};
 use chronik_status::Finding;
 
@@ -28,8 +28,18 @@ pub(super) fn examine(
     };
     let held = waits.and_then(|what| partitions.iter().find_map(|it| of_start(group, it, what)));
     let ahead = own_limit("retention.ms").and_then(|retention_ms| {
-        let mut some = partitions.iter().take(MAX_PARTITIONS);
-        some.find_map(|it| of_future(client, (topic, it), retention_ms))
+        let some = partitions.iter().take(MAX_PARTITIONS);
+        // One without an end has no leader.
+        let some = Vec::from_iter(some.filter(|it| it.end.is_some()));
+        let names = some
+            .iter()
+            .map(|it| (topic.clone(), PartitionIndex(it.partition)));
+        let routed = client.route(names.collect()).ok()?;
+        let firsts = offsets_at_once(client, &routed, &[LogMark::uncommitted(now_ms())]);
+        some.into_iter().zip(firsts).find_map(|(it, first)| {
+            let first = first.ok()?.pop().filter(|it| it.0 >= 0)?;
+            of_future(client, (topic, it), first, retention_ms)
+        })
     });
     held.into_iter().chain(ahead).collect()
 }
@@ -52,11 +62,10 @@ fn of_start(group: &str, position: &Position, what: &str) -> Option<Finding> {
 fn of_future(
     client: &mut Client,
     (topic, position): (&TopicName, &Position),
+    first: Offset,
     retention_ms: i64,
 ) -> Option<Finding> {
     let (index, now_ms) = (PartitionIndex(position.partition), now_ms());
-    let first = list_offset(client, topic, index, now_ms).ok();
-    let first = first.filter(|it| it.0 >= 0)?;
     let mut read = |offset: Offset| {
         let read = read_as(client, (topic, index), offset, Isolation::ReadUncommitted);
         read.ok().flatten()

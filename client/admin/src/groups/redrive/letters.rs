@@ -1,6 +1,6 @@
 //! The dead letters of a share group that no redrive has taken, for people to choose from.
 
-use chronik_client::{Client, ClientError, ClientResult, described, now_ms};
+use chronik_client::{Client, ClientError, ClientResult, Isolation, described, now_ms};
 use chronik_model::batch::{OwnedRecord, RecordView};
 use chronik_model::{Offset, PartitionIndex};
 use serde::Serialize;
@@ -8,6 +8,7 @@ use serde::Serialize;
 use super::{
     Originals, has_copy, header, letters_topic, origin, parts, progress_group, read_letters,
 };
+use crate::groups::reads::Reads;
 use crate::groups::stored_offsets;
 use crate::groups::waiting::key_text;
 
@@ -76,10 +77,14 @@ pub fn dead_letters(client: &mut Client, group: &str) -> ClientResult<DeadLetter
     let patience_ms = client.timeout().as_millis() / 3;
     let is_over =
         |count| count >= MOST_LETTERS || u128::from(now_ms().abs_diff(began_ms)) > patience_ms;
-    'all: for (index, log, taken) in parts(client, &topic, &stored)? {
+    let parts = parts(client, &topic, &stored)?;
+    let planned = (parts.iter()).map(|it| ((topic.clone(), it.0), it.2.first_left()..it.1.end));
+    let mut reads = Reads::new(Isolation::ReadUncommitted, planned);
+    'all: for (index, log, taken) in parts {
         let mut next = taken.first_left();
         while next < log.end {
-            let (letters, behind) = read_letters(client, (&topic, index), next..log.end)?;
+            let (letters, behind) =
+                read_letters(client, &mut reads, (&topic, index), next..log.end)?;
             for letter in letters.iter().map(OwnedRecord::view) {
                 if is_over(found.items.len()) {
                     found.complete = false;

@@ -96,7 +96,8 @@ impl Reads {
         if self.ahead.lacks(name, from) {
             let others = self.left.iter().filter(|it| *it.0 != place).map(|it| it.1);
             let all = self.left.get(&place).into_iter().chain(others);
-            let upcoming = Vec::from_iter(all.take(PARTITIONS_AHEAD).map(upcoming));
+            let all = all.take(PARTITIONS_AHEAD).cloned();
+            let upcoming = Vec::from_iter(all.map(|it| Upcoming::forwards(it.0, it.1)));
             let topics = upcoming.iter().map(|it| &it.partition.0);
             if learn_leaders(&mut self.client, topics).is_err() {
                 self.ahead.fail(name.clone());
@@ -115,15 +116,5 @@ impl Reads {
         }
         let (bytes, aborted) = self.ahead.get(name, from)?;
         Some(Read::Batches(bytes, aborted))
-    }
-}
-
-fn upcoming((partition, offsets): &(PartitionName, Range<Offset>)) -> Upcoming {
-    Upcoming {
-        partition: partition.clone(),
-        ranges: vec![offsets.clone()],
-        later: Range::default(),
-        is_backwards: false,
-        step_offsets: usize::MAX,
     }
 }

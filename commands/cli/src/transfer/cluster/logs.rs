@@ -126,6 +126,36 @@ impl Cluster {
         })
     }
 
+    /// [`Self::marks`] of those partitions for which one round trip tells them.
+    pub fn known_marks<const N: usize>(
+        &mut self,
+        partitions: &[PartitionName],
+        marks: [LogMark; N],
+    ) -> BTreeMap<PartitionName, [i64; N]> {
+        let routed = self.route_at_once(partitions.iter());
+        let told = offsets_at_once(&mut self.client, &routed, &marks);
+        let known = routed
+            .into_iter()
+            .zip(told)
+            .filter_map(|((name, _), told)| {
+                Some((name, told.ok()?.first_chunk::<N>()?.map(|it| it.0)))
+            });
+        known.into_btree()
+    }
+
+    /// The partitions that have a leader now, each with it.
+    fn route_at_once<'a>(
+        &mut self,
+        partitions: impl Iterator<Item = &'a PartitionName> + Clone,
+    ) -> Vec<(PartitionName, Target)> {
+        drop(learn_leaders(
+            &mut self.client,
+            partitions.clone().map(|it| &it.0),
+        ));
+        let leader = |it: &PartitionName| self.client.known_leader(&it.0, it.1);
+        Vec::from_iter(partitions.filter_map(|it| Some((it.clone(), Target::Broker(leader(it)?)))))
+    }
+
     /// Reads from an offset that lies below the stable end. An answer without batches is repeated, unless `may_be_empty`
     /// and the server is not Chronik.
     pub fn fetch(&mut self, named: Named<'_>, from: i64, may_be_empty: bool) -> ClientResult<Read> {
@@ -197,13 +227,7 @@ impl Cluster {
         &mut self,
         ends: &BTreeMap<PartitionName, (i32, i64)>,
     ) -> BTreeSet<(PartitionName, (i32, i64))> {
-        drop(learn_leaders(&mut self.client, ends.keys().map(|it| &it.0)));
-        let routed = Vec::from_iter(ends.keys().filter_map(|it| {
-            Some((
-                it.clone(),
-                Target::Broker(self.client.known_leader(&it.0, it.1)?),
-            ))
-        }));
+        let routed = self.route_at_once(ends.keys());
         let told = self.client.call_leaders(&routed, |names| {
             let epoch =
                 |it: &PartitionName| (it.clone(), LeaderEpoch::NONE, LeaderEpoch(ends[it].0));

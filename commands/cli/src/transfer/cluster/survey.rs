@@ -28,8 +28,27 @@ const SAMPLER: Reader = Reader {
 };
 
 impl Cluster {
+    /// [`Self::sample`] of partitions of a topic, each by its index and its start.
+    pub(crate) fn samples(
+        &mut self,
+        topic: &TopicName,
+        starts: &[(i32, i64)],
+    ) -> BTreeMap<i32, ClientResult<Sample>> {
+        drop(self.client.lacks_topic(topic));
+        let place = |it: &(i32, i64)| ((topic.clone(), PartitionIndex(it.0)), Offset(it.1));
+        let places = Vec::from_iter(starts.iter().map(place));
+        let told = SAMPLER.sample_each(&mut self.client, &places, Sample::of);
+        let all = starts.iter().zip(told).map(|(&(index, start), told)| {
+            (
+                index,
+                told.map_or_else(|| self.sample((topic, index), start), Ok),
+            )
+        });
+        all.into_btree()
+    }
+
     /// Of the batches from the log's start on, which was at `start`.
-    pub(crate) fn sample(&mut self, named: Named<'_>, mut start: i64) -> ClientResult<Sample> {
+    fn sample(&mut self, named: Named<'_>, mut start: i64) -> ClientResult<Sample> {
         let (topic, index) = named;
         self.with_retries(Some(topic), |it| {
             let (leader, from) = (it.leader(named)?, (PartitionIndex(index), Offset(start)));
