@@ -170,9 +170,21 @@ def test_a_backup_of_ten_times_the_partitions_has_no_more_round_trips(far: Far, 
         name = f"{topic}-{partitions}"
         create_topic(far.meter.bootstrap, name, partitions)
         output_of(far.meter.bootstrap, "produce", name, "-K", ":", input="\n".join(far.lines()[:1_000]))
+        output_of(
+            far.meter.bootstrap,
+            "group",
+            "reset-offsets",
+            name,
+            "--share",
+            "--topic",
+            name,
+            "--to-earliest",
+            "--execute",
+        )
         created, _ = far.run("backup", "create", tmp_path / name, "--topic", name)
         restored, _ = far.run("backup", "restore", tmp_path / name, "--as", f"copy-{name}")
         trips.append((created.round_trips(), restored.round_trips()))
+        output_of(far.meter.bootstrap, "group", "delete", name)
     print(trips)
     # Threads do not always share a round trip.
     assert all(many <= few + 8 for few, many in zip(*trips, strict=True)), trips

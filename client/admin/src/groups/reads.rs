@@ -29,7 +29,7 @@ const LIMITS: AheadLimits = AheadLimits {
 pub(super) struct Reads {
     isolation: Isolation,
     ahead: ReadAhead,
-    left: BTreeMap<PartitionName, Vec<Range<Offset>>>,
+    planned: BTreeMap<PartitionName, Vec<Range<Offset>>>,
 }
 
 impl Reads {
@@ -40,9 +40,9 @@ impl Reads {
     ) -> Self {
         let mut planned = Vec::from_iter(planned.into_iter().filter(|it| !it.1.is_empty()));
         planned.sort_unstable_by_key(|it| it.1.start);
-        let mut left: BTreeMap<PartitionName, Vec<Range<Offset>>> = BTreeMap::new();
+        let mut joined: BTreeMap<PartitionName, Vec<Range<Offset>>> = BTreeMap::new();
         for (name, offsets) in planned {
-            let ranges = left.entry(name).or_default();
+            let ranges = joined.entry(name).or_default();
             match ranges.last_mut() {
                 Some(last) if offsets.start.0.saturating_sub(last.end.0) < NEAR_OFFSETS => {
                     last.end = last.end.max(offsets.end);
@@ -53,7 +53,7 @@ impl Reads {
         Self {
             isolation,
             ahead: ReadAhead::new(LIMITS),
-            left,
+            planned: joined,
         }
     }
 
@@ -64,13 +64,8 @@ impl Reads {
         (topic, index): (&TopicName, PartitionIndex),
         offset: Offset,
     ) -> ClientResult<Option<(Vec<OwnedRecord>, Offset)>> {
-        let (name, has_others) = ((topic.clone(), index), self.left.len() > 1);
-        if let Some(own) = self.left.get_mut(&name).filter(|_| has_others) {
-            own.retain(|it| it.end > offset);
-            match own.first_mut() {
-                Some(first) if first.start <= offset => first.start = offset,
-                Some(_) | None => own.insert(0, offset..Offset(offset.0.saturating_add(1))),
-            }
+        let name = (topic.clone(), index);
+        if self.planned.len() > 1 && self.ahead.lacks(&name, offset) {
             self.read_ahead(client, &name, offset);
         }
         match self.ahead.get(&name, offset) {
@@ -82,19 +77,29 @@ impl Reads {
 
     /// A failure is left to the read that follows.
     fn read_ahead(&mut self, client: &mut Client, name: &PartitionName, from: Offset) {
-        if !self.ahead.lacks(name, from) {
+        let Some(own) = self.planned.get(name) else {
             return;
-        }
-        drop(client.learn_topics(self.left.keys().map(|it| &it.0)));
+        };
+        drop(client.learn_topics(self.planned.keys().map(|it| &it.0)));
         drop(client.lacks_topic(&name.0));
-        let all = self
-            .left
-            .range(name.clone()..)
-            .chain(self.left.range(..name.clone()));
-        let upcoming = Vec::from_iter(all.map(|(name, ranges)| Upcoming {
+        let mut ranges = Vec::from_iter(own.iter().filter(|it| it.end > from).cloned());
+        match ranges.first_mut() {
+            Some(first) if first.start <= from => first.start = from,
+            Some(_) | None => ranges.insert(0, from..Offset(from.0.saturating_add(1))),
+        }
+        // Dead letters name their records in any order, so earlier ones are kept.
+        let first = Upcoming {
+            ranges,
+            later: own.first().map_or(from, |it| it.start)..from,
+            ..Upcoming::forwards(name.clone(), Range::default())
+        };
+        let behind = self.planned.range(name.clone()..).skip(1);
+        let others = behind.chain(self.planned.range(..name.clone()));
+        let others = others.map(|(name, ranges)| Upcoming {
             ranges: ranges.clone(),
             ..Upcoming::forwards(name.clone(), Range::default())
-        }));
+        });
+        let upcoming = Vec::from_iter([first].into_iter().chain(others));
         let leader = |client: &Client, it: &PartitionName| {
             client.known_leader(&it.0, it.1).map(Target::Broker)
         };

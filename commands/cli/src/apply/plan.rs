@@ -245,7 +245,7 @@ impl Planner<'_> {
             if new != *old || (self.args.set_passwords && !listed.is_empty()) {
                 self.plan
                     .replaced_passwords
-                    .extend((!old.is_empty()).then(|| name.clone()));
+                    .extend((!is_new).then(|| name.clone()));
                 self.plan
                     .changes
                     .push(Change::SetPassword(name.clone(), new));

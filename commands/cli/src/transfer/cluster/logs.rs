@@ -227,19 +227,29 @@ impl Cluster {
         &mut self,
         ends: &BTreeMap<PartitionName, (i32, i64)>,
     ) -> BTreeSet<(PartitionName, (i32, i64))> {
-        let routed = self.route_at_once(ends.keys());
+        let epochs = ends
+            .iter()
+            .map(|(name, it)| (name.clone(), LeaderEpoch(it.0)));
+        let told = self.known_epoch_ends(&epochs.into_btree()).into_iter();
+        let known = told.filter_map(|(name, told)| {
+            let end = ends[&name];
+            is_same_history(told, end).then_some((name, end))
+        });
+        known.into_btree()
+    }
+
+    /// The last epoch of each log up to the given one, and where it ends, as far as one round trip tells.
+    pub(super) fn known_epoch_ends(
+        &mut self,
+        epochs: &BTreeMap<PartitionName, LeaderEpoch>,
+    ) -> BTreeMap<PartitionName, (LeaderEpoch, Offset)> {
+        let routed = self.route_at_once(epochs.keys());
         let told = self.client.call_leaders(&routed, |names| {
-            let epoch =
-                |it: &PartitionName| (it.clone(), LeaderEpoch::NONE, LeaderEpoch(ends[it].0));
+            let epoch = |it: &PartitionName| (it.clone(), LeaderEpoch::NONE, epochs[it]);
             vec![calls::epoch_ends(&Vec::from_iter(names.iter().map(epoch)))]
         });
-        let known = routed
-            .into_iter()
-            .zip(told)
-            .filter_map(|((name, _), told)| {
-                let end = ends[&name];
-                is_same_history(told.ok()?.pop()?, end).then_some((name, end))
-            });
+        let known = routed.into_iter().zip(told);
+        let known = known.filter_map(|((name, _), told)| Some((name, told.ok()?.pop()?)));
         known.into_btree()
     }
 

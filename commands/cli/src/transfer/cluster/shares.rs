@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use chronik_client::calls::PartitionName;
 use chronik_client::{ClientResult, OrRefused, Target, call_coordinator, calls, check};
 use chronik_mirror::share_state::{ShareState, set_calls, written_epoch};
 use chronik_model::{
-    ErrorCode, Form, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName,
+    ErrorCode, Form, IntoBTree, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName,
 };
 
 use super::Cluster;
@@ -55,6 +56,7 @@ impl Cluster {
         let started = positions.iter().filter(|(_, it)| it.start >= 0);
         let mut unread: Vec<(TopicId, i32)> = started.map(|(key, _)| *key).collect();
         let mut why = "a coordinator of its state did not answer";
+        let mut states = Vec::new();
         // Each node answers for the partitions whose state it keeps.
         for node in self.client.nodes().unwrap_or_default() {
             if unread.is_empty() {
@@ -70,30 +72,44 @@ impl Cluster {
                     why = Self::LACKS_CLUSTER_ACTION;
                 }
                 let written = written_epoch(&state);
-                if let Some((position, mut state)) =
-                    positions.get_mut(&key).zip(ShareState::of_answer(&state))
+                if let Some((position, state)) =
+                    positions.get(&key).zip(ShareState::of_answer(&state))
                 {
-                    // Its leader cuts a state after a loss of records only when a member fetches.
-                    if let Some(end) = written.and_then(|it| self.epoch_end(position, it)) {
-                        state.cut(end);
-                    }
-                    position.set_state(&state);
+                    let topic = TopicName::new(&position.topic).ok();
+                    let name = topic.map(|it| (it, PartitionIndex(position.partition)));
+                    states.push((key, state, name.zip(written)));
                     unread.retain(|it| *it != key);
                 }
             }
+        }
+        let epochs = states.iter().filter_map(|it| it.2.clone());
+        let known = self.known_epoch_ends(&epochs.into_btree());
+        for (key, mut state, written) in states {
+            let end = written.and_then(|(name, epoch)| match known.get(&name) {
+                Some(told) => Some(told.1),
+                None => self.epoch_end(&name, epoch),
+            });
+            // Its leader cuts a state after a loss of records only when a member fetches.
+            if let Some(end) = end.filter(|it| *it >= Offset::ZERO) {
+                state.cut(end);
+            }
+            let position = positions.get_mut(&key).expect("it was looked up before");
+            position.set_state(&state);
         }
         unread.is_empty().then_some(()).ok_or(why)
     }
 
     /// Where a leader epoch ends in the log. `None` if its leader does not tell, and then no records are read either.
-    fn epoch_end(&mut self, position: &SharePartition, epoch: LeaderEpoch) -> Option<Offset> {
-        let (topic, index) = (TopicName::new(&position.topic).ok()?, position.partition);
-        let name = (topic.clone(), PartitionIndex(index));
-        let call = calls::epoch_ends(&[(name, LeaderEpoch::NONE, epoch)]);
-        let found = self.with_retries(Some(&topic), |it| {
-            it.call_leader((&topic, index), &call, "compare a share group with its log")
+    fn epoch_end(&mut self, name: &PartitionName, epoch: LeaderEpoch) -> Option<Offset> {
+        let call = calls::epoch_ends(&[(name.clone(), LeaderEpoch::NONE, epoch)]);
+        let found = self.with_retries(Some(&name.0), |it| {
+            it.call_leader(
+                (&name.0, name.1.0),
+                &call,
+                "compare a share group with its log",
+            )
         });
-        Some(found.ok()?.1).filter(|it| *it >= Offset::ZERO)
+        Some(found.ok()?.1)
     }
 
     /// Kafka 4.4 refuses a read without a leader epoch. The stored one fences nobody either.
