@@ -17,6 +17,11 @@ use crate::history::Happening;
 use crate::plan::{Fault, FaultKind};
 use crate::world::{Event, Loss, Stage};
 
+/// A full disk leaves the coordinators so little that they use it up in some runs.
+pub(super) const LOW_SPACE: FreeSpace = FreeSpace::Low {
+    allowed_bytes: 4 << 10,
+};
+
 const HOUR_MS: i64 = 3_600_000;
 
 impl Host {
@@ -154,7 +159,7 @@ impl Host {
             FaultKind::Full | FaultKind::FullDisk if self.sickness.is_full(stage.now) => {}
             FaultKind::Full | FaultKind::FullDisk => {
                 self.disk.faults().writes = None;
-                self.tell_of_space(stage, false);
+                self.tell_of_space(stage, FreeSpace::Enough);
             }
             FaultKind::Crash
             | FaultKind::Power
@@ -321,27 +326,25 @@ impl Host {
             self.disk.faults().writes = Some(DiskErrorKind::Full);
         }
         if kinds & 2 > 0 {
-            self.tell_of_space(stage, true);
+            self.tell_of_space(stage, LOW_SPACE);
         } else {
             self.tell_remote_of_space(stage, Space::Short);
         }
         self.ends(stage, until, number);
     }
 
-    pub(super) fn tell_of_space(&mut self, stage: &mut Stage, full: bool) {
+    pub(super) fn tell_of_space(&mut self, stage: &mut Stage, free: FreeSpace) {
         let moment = self.moment(stage);
         if let State::Up(node) = &mut self.state {
             node.load.is_full = full;
-            // So little that coordinators use it up in some runs.
-            let allowed_bytes = 4 << 10;
-            let free = match full {
-                true => FreeSpace::Low { allowed_bytes },
-                false => FreeSpace::Enough,
-            };
             let input = || ShardInput::FreeSpace(free);
             node.tell_shards(stage, &moment, From::Journal, input);
         }
-        self.tell_remote_of_space(stage, if full { Space::Full } else { Space::Enough });
+        let space = match free {
+            FreeSpace::Enough => Space::Enough,
+            FreeSpace::Low { .. } => Space::Full,
+        };
+        self.tell_remote_of_space(stage, space);
     }
 
     /// Asks for a stop in good order.

@@ -163,7 +163,7 @@ impl Host {
             }
         }
         if self.sickness.is_full(stage.now) {
-            self.tell_of_space(stage, true);
+            self.tell_of_space(stage, super::faults::LOW_SPACE);
         } else {
             self.tell_remote_of_space(stage, chronik_tier::replica::Space::Enough);
         }

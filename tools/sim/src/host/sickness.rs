@@ -63,7 +63,7 @@ impl Host {
             if rng.below(3) == 0 {
                 self.disk.faults().writes = Some(DiskErrorKind::Full);
             }
-            self.tell_of_space(stage, true);
+            self.tell_of_space(stage, super::faults::LOW_SPACE);
             self.ends(stage, until, number);
         } else {
             self.sickness.slow_disk = (spell, delay_ns(fault));

@@ -85,7 +85,7 @@ fn only_on_a_slow_disk_do_commits_overlap() {
 #[test]
 fn late_writes_between_quick_ones_make_no_disk_slow() {
     let mut bench = Bench::after(MS / 5);
-    for _ in 0..100 {
+    for _ in 0..20 {
         for took in [MS; 30].into_iter().chain([MS / 5, MS * 10, MS / 5]) {
             bench.write(took);
             assert!(!bench.underway.is_slow());

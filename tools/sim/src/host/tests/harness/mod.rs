@@ -15,7 +15,7 @@ use chronik_node::{
 use chronik_sim_disk::{Action, Failure, Fault, SimDisk};
 use chronik_storage::disk::DiskErrorKind;
 use chronik_storage::request::DiskOp;
-use chronik_storage::store::StoreLimits;
+use chronik_storage::store::{FreeSpace, StoreLimits};
 
 use crate::actor::BrokerId;
 use crate::host::node::{From, Moment, Node};
@@ -238,9 +238,13 @@ impl Sim {
         });
     }
 
-    /// Tells the shards whether the disk is full.
+    /// Tells the shards whether the disk is so full that coordinators get no space either.
     pub(crate) fn set_full(&mut self, full: bool) {
-        self.world.hosts[0].tell_of_space(&mut self.world.stage, full);
+        let free = match full {
+            true => FreeSpace::Low { allowed_bytes: 0 },
+            false => FreeSpace::Enough,
+        };
+        self.world.hosts[0].tell_of_space(&mut self.world.stage, free);
         self.settle();
     }
 
