@@ -2,7 +2,7 @@
 
 import os
 import shutil
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing
 
 import pytest
@@ -14,6 +14,7 @@ from support import raw, wire
 from support.admin import admin, delete_topic
 from support.clusters import Cluster, partitions_of
 from support.codes import MOVING
+from support.commands import command
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.disks import make_disk
 from support.exchange import error_codes
@@ -104,9 +105,8 @@ def test_a_transaction_ends_and_lets_consumers_pass(servers: Cluster):
     assert read_and_commit(servers.bootstrap, "classic", 1) == [b"behind"]
 
 
-def test_commits_leave_room_for_deletions_and_for_the_metadata(servers: Cluster):
-    queue = Queue(servers.bootstrap, "orders", 50, group="wordy")
-    fill_all(servers)
+def wordy_commits(queue: Queue) -> Callable[[], bool]:
+    """Each call commits 200 kB, and says whether they were taken."""
     offsets = [{"partitionIndex": it, "committedOffset": 0, "committedMetadata": "m" * 4_000} for it in range(50)]
     topics = [{"name": "orders", "topicId": queue.topic_id, "partitions": offsets}]
 
@@ -117,6 +117,23 @@ def test_commits_leave_room_for_deletions_and_for_the_metadata(servers: Cluster)
         return codes == {0}
 
     wait_until("the first commit", PATIENCE_S, is_committed)
+    return is_committed
+
+
+def test_groups_commit_more_than_their_reserve_holds(servers: Cluster):
+    queue = Queue(servers.bootstrap, "orders", 50, group="wordy")
+    fill_all(servers)
+    is_committed = wordy_commits(queue)
+    for _ in range(250):
+        wait_until("the next commit", 20, is_committed)
+    assert not any("space is back" in it.stderr() for it in servers.nodes)
+
+
+def test_commits_leave_room_for_deletions_and_for_the_metadata(servers: Cluster):
+    queue = Queue(servers.bootstrap, "orders", 50, group="wordy")
+    command(servers.bootstrap, "config", "set", "--broker-default", "log.cleaner.threads=0", status=0)
+    fill_all(servers)
+    is_committed = wordy_commits(queue)
     deadline, taken = Deadline(PATIENCE_S), 0
     while not any("commits, joins and transactions are refused" in it.stderr() for it in servers.nodes):
         deadline.check("the end of the room for groups")

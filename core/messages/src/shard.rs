@@ -68,6 +68,8 @@ pub enum ShardInput {
     Flush,
     /// Free space is below the reserve, or is back. The former is repeated with each look at the disk.
     FreeSpace(FreeSpace),
+    /// What is left to producers has shrunk. So many bytes of it are this shard's part.
+    Room(u64),
     /// What is left to producers is too little for the copies of moves, or enough again (rule P6).
     PauseCopies(bool),
     /// What the journal asks for has changed.

@@ -42,6 +42,7 @@ pub(crate) fn to_compact(
         end: committed.end.min(end),
         // The reader would keep a key for good if it missed its tombstone, as a replica would.
         is_on_all_replicas: committed.is_on_all_replicas && end <= start.max(log.local_start),
+        ..committed
     }
 }
 

@@ -37,6 +37,7 @@ mod restore;
 mod samples;
 mod share_sessions;
 mod shares;
+mod space;
 mod state_calls;
 mod stopwatch;
 mod teams;
@@ -301,7 +302,8 @@ impl Shard {
             }
             ShardInput::HandOver => self.depart(now.mono, out),
             ShardInput::Flush => self.flush(out),
-            ShardInput::FreeSpace(free) => self.replicas.store.set_free_space(free),
+            ShardInput::FreeSpace(free) => self.see_free_space(now.mono, free),
+            ShardInput::Room(bytes) => self.see_room(bytes),
             ShardInput::PauseCopies(pauses) => self.following.pauses_copies = pauses,
             ShardInput::JournalLoad(load) => self.set_journal_load(load),
             ShardInput::RetryWrites => self.replicas.store.retry_writes(),

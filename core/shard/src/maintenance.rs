@@ -23,6 +23,8 @@ use super::wall_clock::WallClock;
 pub(super) struct Maintenance {
     retention: Option<Mono>,
     compaction: Option<Mono>,
+    /// A full disk does not hurry compactions before this time.
+    pub(super) next_hurry: Mono,
     table: KeyTable,
     /// The node stops: neither of the two is armed again.
     is_stopping: bool,
@@ -58,6 +60,11 @@ impl Maintenance {
 
     pub(super) const fn is_stopping(&self) -> bool {
         self.is_stopping
+    }
+
+    /// Looks for a log to compact now, without the back-off.
+    pub(super) fn hurry_compaction(&mut self, now: Mono) {
+        self.compaction = (!self.is_stopping).then_some(now);
     }
 
     /// Syncs a log at `due`, if nothing asks for it sooner.
@@ -359,6 +366,7 @@ fn committed_to_compact(
     let committed = Committed {
         end: held.flatten().map_or(end, |it| it.min(end)),
         is_on_all_replicas: state.is_some_and(|it| it.isr.len() == it.replicas.len()),
+        takes_reserve: replicas.is_internal(slot),
     };
     Some(hold::to_compact(replicas, log, committed, wall_ms))
 }

@@ -70,6 +70,8 @@ pub(crate) struct Journal {
     is_used_up: bool,
     /// It is near the reserve, so they refuse the records of moves.
     pauses_copies: bool,
+    /// The most that producers have had left since the shards last heard of it.
+    most_room_bytes: u64,
     turnover: Turnover,
 }
 
@@ -97,6 +99,7 @@ impl Journal {
             disk_full: false,
             is_used_up: false,
             pauses_copies: false,
+            most_room_bytes: 0,
             turnover: Turnover::default(),
         }
     }
@@ -278,6 +281,7 @@ impl Journal {
         }
         self.spare.grow(unpromised);
         self.pace_copies();
+        self.follow_room(unpromised.saturating_sub(self.spare.reserve_bytes()));
         let lacks_bytes = unpromised < self.spare.reserve_bytes();
         let short = Inodes::of(&self.data_dir).filter(|it| it.are_short(replicas));
         let full = lacks_bytes || short.is_some();
@@ -285,12 +289,17 @@ impl Journal {
         if full != was_full {
             log_change(full, free, short.filter(|_| !lacks_bytes));
         }
-        let left_bytes = match short.is_some_and(|it| it.are_used_up(replicas)) {
+        let left_above = |reserve: u64| match short.is_some_and(|it| it.are_used_up(replicas)) {
             true => 0,
-            false => unpromised.saturating_sub(self.spare.last_reserve_bytes()),
+            false => unpromised.saturating_sub(reserve),
         };
-        // Each shard keeps to its part, so that no burst between two looks takes more.
-        let allowed_bytes = left_bytes / self.hub.shard_count() as u64;
+        // Each shard keeps to its part, so that no burst between two looks takes more. Only one of them compacts at a time.
+        let allowed_bytes =
+            left_above(self.spare.last_reserve_bytes()) / self.hub.shard_count() as u64;
+        let low = FreeSpace::Low {
+            allowed_bytes,
+            compaction_bytes: left_above(self.spare.compaction_reserve_bytes()),
+        };
         let is_used_up = full && allowed_bytes == 0;
         if !std::mem::replace(&mut self.is_used_up, is_used_up) && is_used_up {
             log!(
@@ -300,10 +309,19 @@ impl Journal {
             );
         }
         if full {
-            self.tell_all(|| ShardInput::FreeSpace(FreeSpace::Low { allowed_bytes }));
+            self.tell_all(|| ShardInput::FreeSpace(low));
         } else if was_full {
             self.tell_all(|| ShardInput::FreeSpace(FreeSpace::Enough));
         }
+    }
+
+    /// Tells the shards whenever producers have lost a quarter of their room.
+    fn follow_room(&mut self, room_bytes: u64) {
+        if room_bytes < self.most_room_bytes / 4 * 3 {
+            self.most_room_bytes = room_bytes;
+            self.tell_all(|| ShardInput::Room(room_bytes / self.hub.shard_count() as u64));
+        }
+        self.most_room_bytes = self.most_room_bytes.max(room_bytes);
     }
 
     /// Moves stop before producers are refused (rule P6). The controller would hear of the disk too late for that.

@@ -25,6 +25,8 @@ pub const FREE_SPACE_RESERVE_BYTES: u64 = 64 * MIB;
 
 /// Coordinators may take so much of it. The rest is for the metadata log and for deletions.
 const FOR_COORDINATORS_BYTES: u64 = FREE_SPACE_RESERVE_BYTES / 2;
+/// A compaction of their logs may take so much more, until it has ended. So it can give them room again.
+const FOR_COMPACTION_BYTES: u64 = FREE_SPACE_RESERVE_BYTES / 8;
 const SPARE_FILE: &str = ".spare";
 const MIB: u64 = 1 << 20;
 /// What a small journal may hold that the segments lack, and the first blocks of the next journal file.
@@ -91,6 +93,11 @@ impl Spare {
     /// Coordinators are refused in the same way below this.
     pub const fn last_reserve_bytes(&self) -> u64 {
         self.reserve_bytes() - FOR_COORDINATORS_BYTES
+    }
+
+    /// A compaction of their logs is given up below this.
+    pub const fn compaction_reserve_bytes(&self) -> u64 {
+        self.last_reserve_bytes() - FOR_COMPACTION_BYTES
     }
 
     /// Gives the space up if a start may need it. No start writes much more than the journal holds, and a checkpoint.

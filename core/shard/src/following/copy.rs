@@ -143,9 +143,7 @@ impl Replicas {
     /// A follower takes from the reserve of its disk what its leader would: what coordinators have written (rule J9).
     fn check_copy(&self, slot: LogSlot, records: &[u8]) -> Result<(), StoreError> {
         self.store.check_writable(slot).or_else(|error| {
-            let topic_id = self.held_log(slot).partition.topic_id;
-            let topic = self.view().image.topic(topic_id);
-            let is_of_coordinator = topic.is_some_and(|it| it.name.is_internal())
+            let is_of_coordinator = self.is_internal(slot)
                 || batches(records).all(|it| it.is_ok_and(|it| it.header().is_control()));
             match is_of_coordinator {
                 true => self.store.check_writable_by_coordinator(slot),

@@ -60,6 +60,8 @@ pub struct Committed {
     pub end: Offset,
     /// Every replica is in sync, so none can miss a tombstone or a marker below `end` (rule J23).
     pub is_on_all_replicas: bool,
+    /// The log grows while producers are refused, so it is compacted then too (rule J9).
+    pub takes_reserve: bool,
 }
 
 impl Committed {
@@ -67,6 +69,7 @@ impl Committed {
     pub const ALL: Self = Self {
         end: Offset(i64::MAX),
         is_on_all_replicas: true,
+        takes_reserve: false,
     };
 }
 

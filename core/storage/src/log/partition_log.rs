@@ -345,6 +345,12 @@ impl PartitionLog {
         }
     }
 
+    /// The size of the segment that takes appends.
+    #[must_use]
+    pub fn active_bytes(&self) -> u64 {
+        self.segments.back().map_or(0, |it| it.bytes)
+    }
+
     /// The segment that takes appends.
     pub(crate) fn active(&mut self) -> &mut Segment {
         if self.segments.is_empty() {

@@ -59,8 +59,9 @@ impl LogStore {
             self.abort_compaction();
             return None;
         }
-        if self.space.is_short() {
-            self.starve_compaction();
+        let lacks_space = |run: &mut Run| !self.space.allows_compaction(run.takes_reserve);
+        if let Some(run) = self.compactor.run.take_if(lacks_space) {
+            self.starved(run);
         }
         if self.compactor.run.is_none() {
             match self.dirtiest(now, settings, committed) {
@@ -125,7 +126,6 @@ impl LogStore {
             .slots()
             .filter(|slot| self.log(*slot).is_some_and(PartitionLog::may_compact))
             .collect();
-        let full = self.space.is_short();
         let mut dirtiest: Option<(LogSlot, (Dirt, Committed))> = None;
         let mut wait_ms: Option<i64> = None;
         for slot in candidates {
@@ -135,8 +135,9 @@ impl LogStore {
             let Some((log, committed)) = self.log(slot).zip(committed(slot)) else {
                 continue;
             };
+            let has_space = self.space.allows_compaction(committed.takes_reserve);
             let wait = match log.dirt(now.wall_ms, committed.end) {
-                Some(dirt) if dirt.due && !full && starves_for_ms.is_none() => {
+                Some(dirt) if dirt.due && has_space && starves_for_ms.is_none() => {
                     let most = dirtiest.as_ref();
                     if most.is_none_or(|(_, (most, _))| dirt.ratio() > most.ratio()) {
                         dirtiest = Some((slot, (dirt, committed)));
@@ -391,6 +392,7 @@ impl LogStore {
         };
         run.owed_bytes += bytes;
         self.compactor.stats.bytes_written += bytes;
+        self.space.note_compacted(bytes);
         self.ask(run, Asked::Write, op);
     }
 
@@ -464,13 +466,7 @@ impl LogStore {
         self.journal_control(slot, &operation, Some(token));
     }
 
-    /// Abandons the running compaction, because the disk has no space for its output.
-    fn starve_compaction(&mut self) {
-        if let Some(run) = self.compactor.run.take() {
-            self.starved(run);
-        }
-    }
-
+    /// Abandons a compaction, because the disk has no space for its output.
     fn starved(&mut self, run: Run) {
         if let Some(log) = self.same_log(run.slot, run.log_id) {
             log.compaction.starve();

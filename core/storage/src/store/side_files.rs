@@ -35,4 +35,13 @@ impl LogStore {
         log.roll();
         self.write_back(slot, false);
     }
+
+    /// The same if that segment has so many bytes, and nothing else is about to change it.
+    pub fn roll_from(&mut self, slot: LogSlot, least_bytes: u64) {
+        let log = self.held(slot);
+        let is_sound = self.offline.is_none() && log.failed.is_none() && log.is_steady();
+        if is_sound && !self.flushing && log.active_bytes() >= least_bytes {
+            self.roll(slot);
+        }
+    }
 }

@@ -17,6 +17,8 @@ pub enum FreeSpace {
     Low {
         /// What the store may still append for coordinators, until it is told anew.
         allowed_bytes: u64,
+        /// The same for what compactions of their logs write.
+        compaction_bytes: u64,
     },
 }
 
@@ -38,14 +40,40 @@ pub(super) struct Space {
 }
 
 impl Space {
-    /// Whether producers and compactions are refused.
+    /// Whether producers are refused.
     pub(super) const fn is_short(&self) -> bool {
         matches!(self.free, FreeSpace::Low { .. }) || self.is_exhausted
     }
 
     /// Whether coordinators are refused too.
     pub(super) const fn is_used_up(&self) -> bool {
-        matches!(self.free, FreeSpace::Low { allowed_bytes: 0 }) || self.is_exhausted
+        matches!(
+            self.free,
+            FreeSpace::Low {
+                allowed_bytes: 0,
+                ..
+            }
+        ) || self.is_exhausted
+    }
+
+    /// Whether a compaction may write, which `takes_reserve` or not.
+    pub(super) const fn allows_compaction(&self, takes_reserve: bool) -> bool {
+        let has_room = match self.free {
+            FreeSpace::Enough => true,
+            FreeSpace::Low {
+                compaction_bytes, ..
+            } => takes_reserve && compaction_bytes > 0,
+        };
+        has_room && !self.is_exhausted
+    }
+
+    pub(super) const fn note_compacted(&mut self, bytes: u64) {
+        if let FreeSpace::Low {
+            compaction_bytes, ..
+        } = &mut self.free
+        {
+            *compaction_bytes = compaction_bytes.saturating_sub(bytes);
+        }
     }
 
     pub(super) const fn is_exhausted(&self) -> bool {
@@ -90,7 +118,7 @@ impl Space {
 
     pub(super) const fn promise(&mut self, bytes: u64) {
         self.promised_bytes += bytes;
-        if let FreeSpace::Low { allowed_bytes } = &mut self.free {
+        if let FreeSpace::Low { allowed_bytes, .. } = &mut self.free {
             *allowed_bytes = allowed_bytes.saturating_sub(bytes);
         }
     }

@@ -20,6 +20,7 @@ use crate::world::{Event, Loss, Stage};
 /// A full disk leaves the coordinators so little that they use it up in some runs.
 pub(super) const LOW_SPACE: FreeSpace = FreeSpace::Low {
     allowed_bytes: 4 << 10,
+    compaction_bytes: 4 << 10,
 };
 
 const HOUR_MS: i64 = 3_600_000;

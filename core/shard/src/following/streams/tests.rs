@@ -265,6 +265,7 @@ fn a_replica_that_is_passed_or_can_not_take_a_batch_goes_back_to_fetch() {
     let mut full = Follower::new();
     let low = chronik_storage::store::FreeSpace::Low {
         allowed_bytes: 1 << 20,
+        compaction_bytes: 0,
     };
     full.step(ShardInput::FreeSpace(low));
     assert_eq!(

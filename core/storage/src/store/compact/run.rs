@@ -23,6 +23,8 @@ pub(super) struct Run {
     pub(super) log_id: LogId,
     /// Generation of the log: another one voids the run.
     pub(super) generation: u32,
+    /// See [`Committed::takes_reserve`].
+    pub(super) takes_reserve: bool,
     pub(super) phase: Phase,
     /// What the disk has been asked for.
     pub(super) asked: Option<Asked>,
@@ -103,6 +105,7 @@ impl Run {
             slot,
             log_id: log.log_id,
             generation: log.generation,
+            takes_reserve: committed.takes_reserve,
             phase: Phase::Learn,
             asked: None,
             at: start_of(sources.front()),

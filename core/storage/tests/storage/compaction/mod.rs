@@ -316,10 +316,10 @@ fn a_compaction_that_fills_the_disk_is_tried_less_and_less_often() {
         {
             attempts.push(seconds);
             // What it writes takes the last of the space, until it is given up.
-            story
-                .shell
-                .store
-                .set_free_space(FreeSpace::Low { allowed_bytes: 0 });
+            story.shell.store.set_free_space(FreeSpace::Low {
+                allowed_bytes: 0,
+                compaction_bytes: 1 << 20,
+            });
             story.shell.store.compact(now, &settings, &visible);
             story.shell.store.set_free_space(FreeSpace::Enough);
         }

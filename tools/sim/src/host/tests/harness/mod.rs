@@ -241,7 +241,10 @@ impl Sim {
     /// Tells the shards whether the disk is so full that coordinators get no space either.
     pub(crate) fn set_full(&mut self, full: bool) {
         let free = match full {
-            true => FreeSpace::Low { allowed_bytes: 0 },
+            true => FreeSpace::Low {
+                allowed_bytes: 0,
+                compaction_bytes: 0,
+            },
             false => FreeSpace::Enough,
         };
         self.world.hosts[0].tell_of_space(&mut self.world.stage, free);
