@@ -65,6 +65,8 @@ pub(crate) struct Board<'a> {
     pub(crate) racks: Vec<Vec<usize>>,
     /// How many more partitions may be changed.
     pub(crate) steps_left: usize,
+    /// How many partitions are tried to even out bytes and traffic.
+    pub(crate) most_candidates: usize,
     places: BTreeMap<NodeId, usize>,
     targets: Vec<Vec<usize>>,
     /// The partitions that the goal names.
@@ -79,6 +81,7 @@ impl<'a> Board<'a> {
             nodes: Vec::new(),
             racks: vec![Vec::new()],
             steps_left: usize::MAX,
+            most_candidates: usize::MAX,
             places: BTreeMap::new(),
             targets: vec![Vec::new(); count],
             named: vec![false; count],

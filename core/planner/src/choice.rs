@@ -1,6 +1,6 @@
 //! The goals that say which replicas have to come or go. The planner only chooses the nodes.
 
-use std::cmp::Ordering;
+use std::cmp::{Ordering, Reverse};
 use std::ops::Range;
 
 use chronik_model::NodeId;
@@ -27,6 +27,9 @@ pub(crate) fn spread_over_racks(board: &mut Board<'_>) {
     let crowded = board.partitions().filter(is_crowded).collect();
     let mut chooser = Chooser::new(board, Role::Replica);
     for index in chooser.order(board, crowded) {
+        if board.steps_left == 0 {
+            return;
+        }
         for position in (0..board.target(index).len()).rev() {
             let (mut target, weight) =
                 (board.target(index).to_vec(), board.weight(index, position));
@@ -181,7 +184,8 @@ impl Chooser {
             let weight = Some(board.weight(*index, 0)).filter(|it| !self.shares.is_small(*it));
             weight.map_or(0.0, |it| self.shares.size(it))
         };
-        partitions.sort_by(|a, b| size(b).total_cmp(&size(a)));
+        // No size is negative, so their bits have their order.
+        partitions.sort_by_cached_key(|it| Reverse(size(it).to_bits()));
         partitions
     }
 

@@ -30,6 +30,8 @@ pub use relief::may_fill;
 const ROUNDS: usize = 6;
 /// Steps of a plan that the controller makes by itself. It plans again when they are made.
 const OWN_STEPS: usize = 500;
+/// Such a plan chooses among so many partitions. It is made on the thread that runs Raft, so its time has a bound.
+const OWN_CANDIDATES: usize = 4_096;
 
 /// What a plan is for. Partitions go by their place in [`Cluster::partitions`].
 #[derive(Debug, Clone, Copy)]
@@ -68,7 +70,7 @@ pub fn plan(cluster: &Cluster<'_>, goal: Goal<'_>) -> Plan {
     match goal {
         Goal::Balance => balance(&mut board),
         Goal::Even => {
-            board.steps_left = OWN_STEPS;
+            (board.steps_left, board.most_candidates) = (OWN_STEPS, OWN_CANDIDATES);
             choice::spread_over_racks(&mut board);
             loads::even_out(&mut board);
         }

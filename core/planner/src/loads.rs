@@ -75,6 +75,13 @@ impl<'a, 'b> Search<'a, 'b> {
                 counts.then(|| (shares.size(weight), it))
             }));
             sized.sort_unstable_by(|a, b| b.0.total_cmp(&a.0).then(a.1.cmp(&b.1)));
+            // Each node gets its largest ones among the candidates.
+            let mut left = vec![board.most_candidates / board.nodes.len(); board.nodes.len()];
+            sized.retain(|(_, index)| {
+                let mut nodes = board.target(*index).iter().copied();
+                let node = nodes.find(|it| left[*it] > 0);
+                node.inspect(|it| left[*it] -= 1).is_some()
+            });
             let mean = sized.iter().map(|it| it.0).sum::<f64>() / sized.len().max(1) as f64;
             search.large = sized.partition_point(|it| it.0 >= mean);
             search.order = sized.into_iter().map(|it| it.1).collect();

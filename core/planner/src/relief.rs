@@ -37,23 +37,39 @@ pub(crate) fn is_filling(node: &Tally) -> bool {
 
 pub(crate) fn relieve(board: &mut Board<'_>) {
     let mut filling = Vec::from_iter(0..board.nodes.len());
-    filling.retain(|it| is_filling(&board.nodes[*it]));
+    filling.retain(|it| is_filling(&board.nodes[*it]) && may_give(board, *it));
+    if filling.is_empty() {
+        return;
+    }
     let fullness = |it: &usize| level(&board.nodes[*it], board.nodes[*it].load[BYTES]);
     filling.sort_by(|a, b| fullness(b).total_cmp(&fullness(a)));
+    let mut at_rest = vec![Vec::new(); board.nodes.len()];
+    for index in board.partitions() {
+        let it = board.partition(index);
+        if it.leader.is_some() && it.original == it.target {
+            (board.target(index).iter()).for_each(|node| at_rest[*node].push(index));
+        }
+    }
     for from in filling {
-        relieve_node(board, from);
+        if may_give(board, from) {
+            relieve_node(board, from, std::mem::take(&mut at_rest[from]));
+        }
     }
 }
 
+/// Whether any node is low enough. If all fill alike, that spares the look at each of their replicas.
+fn may_give(board: &Board<'_>, from: usize) -> bool {
+    let fullness = |node: &Tally| level(node, node.load[BYTES]);
+    let highest = fullness(&board.nodes[from]) - LEAST_GAP;
+    let is_low = |it: &Tally| it.is_open() && it.capacity.is_finite() && fullness(it) <= highest;
+    board.steps_left > 0 && board.nodes.iter().any(is_low)
+}
+
 /// Moves the largest replicas that are needed, and then as many of the smallest.
-fn relieve_node(board: &mut Board<'_>, from: usize) {
+fn relieve_node(board: &mut Board<'_>, from: usize, mut movable: Vec<usize>) {
     let node = &board.nodes[from];
     let least = NEGLIGIBLE * node.load[BYTES] / node.counts[0].max(1) as f64;
-    let mut movable = Vec::from_iter(board.partitions().filter(|index| {
-        let it = board.partition(*index);
-        let is_at_rest = it.leader.is_some() && it.original == it.target;
-        is_at_rest && it.bytes as f64 > least && board.target(*index).contains(&from)
-    }));
+    movable.retain(|it| board.partition(*it).bytes as f64 > least);
     movable.sort_by_key(|it| Reverse(board.partition(*it).bytes));
     let bytes = Vec::from_iter(movable.iter().map(|it| board.partition(*it).bytes as f64));
     let excess = |node: &Tally| node.load[BYTES] - RELIEVED * node.capacity;

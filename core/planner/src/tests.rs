@@ -113,6 +113,26 @@ fn no_goal_gives_a_closed_node_a_replica_or_fills_a_disk_unannounced() {
 }
 
 #[test]
+fn the_limited_plans_of_the_controller_make_a_large_cluster_even_in_the_end() {
+    let mut sample = Sample::drawn(0, [12, 9, 3], 3 * OWN_CANDIDATES as u64);
+    let is_done = |_| {
+        let plan = sample.plan(Goal::Even);
+        assert!(plan.moves.len() <= OWN_STEPS);
+        sample.apply(&plan);
+        plan.moves.is_empty()
+    };
+    assert!((0..10).any(is_done));
+    let (bytes, traffic) = sample.loads();
+    for all in [bytes, traffic] {
+        let mean = all.iter().sum::<u64>() / 12;
+        assert!(
+            all.iter().all(|it| it.abs_diff(mean) <= mean / 10),
+            "{all:?}"
+        );
+    }
+}
+
+#[test]
 fn empty_partitions_go_by_their_numbers() {
     let mut sample = sample("aaaaa", &[(&[1, 2, 3][..], 0); 30]);
     sample.apply(&sample.plan(Goal::Balance));
