@@ -15,17 +15,20 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from confluent_kafka import KafkaError
 from confluent_kafka.admin import NewTopic
 
 from cluster.members import wait_retired
+from support import raw, wire
 from support.clusters import Cluster, partitions_of
 from support.commands import command, command_line, json_of, said_by
-from support.deadline import PATIENCE_S, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.disks import LoopDisk, broker_on, make_disk
 from support.harness import SMALL_JOURNAL, Broker
 from support.messages import ask_once
 from support.nodes import Node
 from support.producing import IDEMPOTENT, new_producer, write_records
+from support.reading import read_topic
 from support.statuses import get, row
 from support.writer import Writer
 
@@ -97,10 +100,10 @@ def dry_run(node: Node, *words: object) -> list[dict[str, Any]]:
     return json_of(node.bootstrap, *words, "--dry-run")
 
 
-def reassign_as_kafkas_tool(node: Node, topic: str, replicas: list[int]) -> None:
+def reassign_as_kafkas_tool(node: Node, topic: str, replicas: list[int] | None) -> dict[str, Any]:
     topics = [{"name": topic, "partitions": [{"partitionIndex": 0, "replicas": replicas}]}]
     answer = ask_once(node.port, "AlterPartitionReassignments", 0, timeoutMs=30_000, topics=topics)
-    assert answer["responses"][0]["partitions"][0]["errorCode"] == 0, answer
+    return answer["responses"][0]["partitions"][0]
 
 
 def assert_nobody_was_refused(cluster: Cluster) -> None:
@@ -126,16 +129,47 @@ def test_a_plan_that_does_not_fit_is_refused(cluster: Cluster, own_disk):
 
 
 @pytest.mark.root
-def test_a_move_of_kafkas_tools_waits_for_space_and_says_so(cluster: Cluster, own_disk):
+def test_kafkas_tools_are_told_that_a_move_does_not_fit(cluster: Cluster, own_disk):
     disk = own_disk(cluster.node(2))
     one = cluster.start().node(1)
     create(cluster, "logs", [1])
-    create(cluster, "t", [2])
+    create(cluster, "empty", [1])
+    fill(one, "logs", 30)
+    leave(disk, 50)
+
+    def refusal() -> str | None:
+        """The controller hears of sizes and disks a moment later."""
+        answer = reassign_as_kafkas_tool(one, "logs", [1, 2])
+        if answer["errorCode"] == 0:
+            reassign_as_kafkas_tool(one, "logs", None)
+            reassign_as_kafkas_tool(one, "logs", [1])
+            return None
+        assert answer["errorCode"] == KafkaError.KAFKA_STORAGE_ERROR, answer
+        return answer["errorMessage"]
+
+    assert "node 2 lacks" in wait_until("a refusal", SOON_S, refusal)
+    assert not json_of(one.bootstrap, "cluster", "partitions", "--moving")
+    one.run("cluster", "reassign", "empty", "--to", "1,2")
+    (disk.path / "ballast").unlink()
+    one.run("cluster", "reassign", "logs", "--to", "1,2")
+    assert_nobody_was_refused(cluster)
+
+
+@pytest.mark.root
+def test_a_move_of_kafkas_tools_waits_for_space_and_says_so(cluster: Cluster, own_disk):
+    one, two, _three = cluster.nodes
+    disk = own_disk(two)
+    cluster.start()
+    create(cluster, "logs", [1])
     fill(one, "logs", 60)
     leave(disk, 40)
     one.run("cluster", "cordon", "3")
+    # The disk of a node that is down is not known.
+    two.stop()
+    wait_until("the move", SOON_S, lambda: reassign_as_kafkas_tool(one, "logs", [1, 2])["errorCode"] == 0)
+    two.start()
+    create(cluster, "t", [2])
     with Writer(cluster, "t", rate=100, message_timeout_ms=10_000) as writer:
-        reassign_as_kafkas_tool(one, "logs", [1, 2])
         waits = lambda: "a move waits, as node 2 lacks" in findings(one, "disk")
         wait_until("a finding", SOON_S, lambda: assert_nobody_was_refused(cluster) or waits())
         with subprocess.Popen(command_line(one.bootstrap, "cluster", "balance"), stderr=subprocess.PIPE) as waiting:
@@ -241,7 +275,8 @@ def test_the_doctor_names_the_move_that_relieves_a_node(cluster: Cluster, own_di
 
 @pytest.mark.root
 def test_the_remedies_for_a_full_disk_free_space_or_say_that_they_do_not(tmp_path: Path):
-    disk = make_disk(tmp_path, 256 * MIB)
+    """Another program fills the disk, so each topic has one segment."""
+    disk = make_disk(tmp_path, 512 * MIB)
     with broker_on(disk, tmp_path / "broker", SMALL_JOURNAL) as broker:
         broker.start()
         run = lambda words: said_by(broker.bootstrap, *words.split(), status=0)
@@ -259,6 +294,32 @@ def test_the_remedies_for_a_full_disk_free_space_or_say_that_they_do_not(tmp_pat
         assert "None of their 37." in run("topic delete-records logs --before -5")
         assert "None of" not in run("topic delete-records logs --before latest")
         broker.wait_for_line("space is back")
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(
+    "remedy", ["topic delete-records logs --before -5", "config set --topic logs retention.bytes=20000000 --yes"]
+)
+def test_a_topic_that_has_filled_the_disk_frees_most_of_it_and_keeps_its_newest_records(tmp_path: Path, remedy: str):
+    """The disk is smaller than `segment.bytes`."""
+    disk = make_disk(tmp_path, 256 * MIB)
+    settings = SMALL_JOURNAL | {"log.retention.check.interval.ms": "500"}
+    with broker_on(disk, tmp_path / "broker", settings) as broker:
+        broker.start()
+        said_by(broker.bootstrap, "topic", "create", "logs", status=0)
+        batch, count, deadline = raw.record_batch(bytes(500_000)), 0, Deadline(PATIENCE_S)
+        with wire.Connection(broker.port, PATIENCE_S) as connection:
+            while (code := raw.produce(connection, "logs", 0, batch)) != KafkaError.KAFKA_STORAGE_ERROR:
+                count += code == 0
+                deadline.check("a refusal")
+            said_by(broker.bootstrap, *remedy.split(), status=0)
+            held = lambda: sum(it.stat().st_size for it in broker.data_dir.glob("topics/logs-0.*/*.log") if it.exists())
+            wait_until("free space", SOON_S, lambda: held() < count * len(batch) * 2 // 3)
+            wait_until("a record", SOON_S, lambda: raw.produce(connection, "logs", 0, batch) == 0)
+        broker.kill9()
+        broker.start()
+        offsets = [it.offset() for it in read_topic(broker.bootstrap, "logs")]
+        assert len(offsets) > 5 and offsets == list(range(count + 1))[-len(offsets) :]
 
 
 def test_the_command_and_the_doctor_name_the_partitions_that_depend_on_a_rack(cluster: Cluster, add_node):
@@ -368,4 +429,6 @@ def test_a_thousand_skewed_partitions_are_balanced_under_load(cluster: Cluster, 
     assert again == []
     p99 = [statistics.quantiles(it, n=100)[-1] for it in (latencies[1_000:began], latencies[began:ended])]
     record_property("p99_s_before_and_during", p99)
-    assert p99[1] <= 3 * p99[0], p99
+    slow = sum(it > 3 * p99[0] for it in latencies[began:ended])
+    record_property("slow_and_all_records_during", [slow, ended - began])
+    assert p99[1] <= 3 * p99[0], f"{p99}: {slow} of {ended - began} records were slow"

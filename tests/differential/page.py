@@ -364,8 +364,8 @@ OTHERS = (
     Row(
         Subject.MOVES,
         "AlterPartitionReassignments",
-        "A node copies a few partitions at a time, and only those that its disk has room for. Metadata lists an added "
-        "replica once its copy has begun.",
+        "A node copies a few partitions at a time, and a move that its disk has no room for is refused. Metadata "
+        "lists an added replica once its copy has begun.",
         "A move must not take the space that producers need.",
     ),
     Row(

@@ -129,6 +129,7 @@ impl Failover {
     /// This node last heard from the former controller at this time.
     pub(crate) fn succeed(&mut self, node_id: NodeId, heard: Mono) {
         self.sessions.succeed(node_id, heard);
+        self.loads.succeed();
     }
 
     /// Takes new settings.
@@ -200,8 +201,17 @@ impl Failover {
     }
 
     /// The traffic of the partitions; `None` while it is too early to tell.
-    pub(crate) fn rates(&self, now: Mono) -> Option<AllRates> {
-        self.loads.rates(now)
+    pub(crate) fn rates(&self, now: Mono, image: &MetadataImage) -> Option<AllRates> {
+        self.loads.rates(now, image)
+    }
+
+    /// Those of the `new` moves in an image that would wait for ever, with the reason.
+    pub(crate) fn misfits(
+        &self,
+        image: &MetadataImage,
+        new: &BTreeSet<TopicPartition>,
+    ) -> BTreeMap<TopicPartition, RequestError> {
+        self.queue.misfits(image, &self.loads, new)
     }
 
     /// Takes a heartbeat. [`Failover::supervise`] has to follow.

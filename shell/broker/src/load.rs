@@ -1,7 +1,7 @@
 //! Measures the data disk, and tells the controller of it and of the partitions that this node leads.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use chronik_disk::filesystem::{free_bytes, total_bytes};
 use chronik_model::Mono;
@@ -9,9 +9,12 @@ use chronik_model::load::Disk;
 use chronik_node::{QuorumInput, Space};
 
 use crate::hub::Hub;
+use crate::server::let_others_lock;
 
 /// The least time between two reports.
 const INTERVAL: Duration = Duration::from_millis(900);
+/// The same for each partition of the cluster. The controller takes all samples on the thread that answers pings.
+const INTERVAL_PER_PARTITION: Duration = Duration::from_micros(100);
 
 /// The data disk, by what producers have left of it (rule J9). Those of tiered topics are refused first.
 pub(crate) fn measure_disk(hub: &Hub, data_dir: &Path) -> Option<Disk> {
@@ -43,14 +46,16 @@ impl LoadWatch {
         if hub.links().is_none() || hub.clock.mono() < self.due {
             return;
         }
-        self.due = hub.clock.mono() + INTERVAL;
-        let mut samples = Vec::new();
+        let partitions = hub.view().map_or(0, |it| it.image.partitions().count());
+        let interval = INTERVAL_PER_PARTITION * u32::try_from(partitions).unwrap_or(u32::MAX);
+        self.due = hub.clock.mono() + interval.max(INTERVAL);
+        let (mut samples, mut since) = (Vec::new(), Instant::now());
         for index in 0..hub.shard_count() {
-            let mut after = None;
-            while let Some(last) =
-                (hub.shard(index)).and_then(|it| it.add_samples(after, &mut samples))
-            {
-                after = Some(last);
+            let mut next = |after| hub.shard(index)?.add_samples(after, &mut samples);
+            let mut after = next(None);
+            while after.is_some() {
+                let_others_lock(&mut since);
+                after = next(after);
             }
         }
         let disk = measure_disk(hub, &self.data_dir).unwrap_or(Disk::UNLIMITED);

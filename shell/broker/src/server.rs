@@ -43,6 +43,7 @@ use crate::remote::Bucket;
 use directory::DataDirectory;
 use process::Process;
 use startup::Startup;
+pub(crate) use state::let_others_lock;
 
 /// What the program around a broker gives it.
 #[derive(Debug)]

@@ -5,6 +5,7 @@
 
 mod admin;
 mod args;
+mod pacing;
 mod partitions;
 mod progress;
 mod review;
@@ -24,6 +25,7 @@ use crate::output::{Output, warn};
 use crate::table::Table;
 use admin::Admin;
 use args::{Costs, Pace};
+use pacing::Pacing;
 use progress::Progress;
 use review::{Losses, cannot_empty, check_costs, misfit, preview};
 
@@ -135,6 +137,7 @@ impl<'a> Work<'a> {
         if pace.dry_run {
             return Ok(preview(&layout, &plan));
         }
+        self.admin.pacing = Pacing::of(&layout);
         let mut moves = plan.moves;
         // Moves that are under way take the new throttle, too.
         for (place, placed) in layout.moving().filter(|_| pace.throttle.is_some()) {
@@ -310,10 +313,11 @@ impl<'a> Work<'a> {
             .len()
             .div_ceil(ELECTION_STEPS)
             .max(LEAST_ELECTIONS_PER_STEP);
-        for places in displaced.chunks(step) {
+        for (places, pause) in self.admin.pacing.steps(&displaced, step, |_| true) {
             self.admin.elect(Election::Preferred, places)?;
-            self.progress
-                .pause(|| format!("changing the leader of {}", name_places(&displaced)));
+            self.progress.pause_for(pause, || {
+                format!("changing the leader of {}", name_places(&displaced))
+            });
         }
         Ok(())
     }

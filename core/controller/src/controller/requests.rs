@@ -70,7 +70,7 @@ impl Controller {
             }
             Some(ControllerReply::Partitions(Vec::new()))
         } else if matches!(request, ControllerRequest::Rates) {
-            let rates = self.failover().and_then(|(it, _)| it.rates(now));
+            let rates = self.failover().and_then(|(it, image)| it.rates(now, image));
             Some(ControllerReply::Rates(rates))
         } else {
             let asks = matches!(request, ControllerRequest::DescribeQuorum);

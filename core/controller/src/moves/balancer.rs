@@ -15,7 +15,7 @@ use crate::cause::Cause;
 use crate::failover::draft::Draft;
 use crate::image::{MetadataImage, PartitionImage};
 
-/// The time between two looks. All nodes report in it, so the second look sees the space that was freed before the first.
+/// The time between two looks. All nodes report in it and the pause below, so the second look sees the space that was freed before the first.
 const CHECK: Duration = Duration::from_millis(2_500);
 /// A plan takes the thread that answers pings, so a larger cluster makes fewer.
 const PAUSE_PER_PARTITION: Duration = Duration::from_micros(200);
@@ -72,7 +72,7 @@ impl Balancer {
             return;
         }
         let is_due = matches!(mode, BalanceMode::Even(it) if self.evened_at + it <= now.mono);
-        if moves.is_empty() && is_due && is_calm(&image, loads, queue) {
+        if moves.is_empty() && is_due && is_calm(now.mono, &image, loads, queue) {
             self.evened_at = now.mono;
             moves = self.plan(now, &image, loads, Goal::Even);
         }
@@ -113,7 +113,7 @@ impl Balancer {
         loads: &Loads,
         goal: Goal<'_>,
     ) -> BTreeMap<TopicPartition, Vec<NodeId>> {
-        let (mut cluster, mut names) = (loads.cluster(image), Vec::new());
+        let (mut cluster, mut names) = (loads.cluster(image, image.partitions()), Vec::new());
         for node in &mut cluster.nodes {
             if node.state == State::Open && node.free_bytes.is_none() {
                 node.state = State::Closed;
@@ -131,9 +131,10 @@ impl Balancer {
 }
 
 /// Whether all nodes serve and have reported, and nobody else moves anything.
-fn is_calm(image: &MetadataImage, loads: &Loads, queue: &Queue) -> bool {
+fn is_calm(now: Mono, image: &MetadataImage, loads: &Loads, queue: &Queue) -> bool {
     let mut brokers = image.brokers();
     brokers.all(|it| loads.disk(image, it.node_id).is_some())
+        && loads.knows_rates(now, image)
         && !image.has_demotions()
         && image.restart_lock().is_none()
         && queue.moving().next().is_none()

@@ -81,7 +81,13 @@ impl Factors {
         }
         let mut targets = match factors.is_empty() {
             true => BTreeMap::new(),
-            false => plan(&loads.cluster(&image), Goal::Resize(&factors)).moves,
+            false => {
+                plan(
+                    &loads.cluster(&image, image.partitions()),
+                    Goal::Resize(&factors),
+                )
+                .moves
+            }
         };
         for (turn, (index, partition, state, wanted)) in short.into_iter().enumerate() {
             let mut target = (targets.remove(&index)).unwrap_or_else(|| state.replicas.clone());

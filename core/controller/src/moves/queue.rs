@@ -5,12 +5,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_model::{IntoBTree, Mono, NodeId, Now, TopicPartition, mutant};
+use chronik_model::words::size;
+use chronik_model::{ErrorCode, IntoBTree, Mono, NodeId, Now, TopicPartition, mutant};
+use chronik_planner::{Goal, plan};
 
 use super::loads::Loads;
 use crate::failover::draft::Draft;
 use crate::image::{MetadataImage, PartitionImage};
 use crate::record::MetadataRecord;
+use crate::request::RequestError;
 
 /// A node makes copies of so many slots at a time: 4 large ones, or 64 small ones.
 const SLOTS: u64 = 64;
@@ -88,6 +91,39 @@ impl Queue {
     /// The partitions that move, and some that have just ceased to.
     pub(crate) fn moving(&self) -> impl Iterator<Item = TopicPartition> {
         self.moving.iter().flatten().copied()
+    }
+
+    /// Those of the `new` moves in an image that find no room, also when all others have ended.
+    pub(crate) fn misfits(
+        &self,
+        image: &MetadataImage,
+        loads: &Loads,
+        new: &BTreeSet<TopicPartition>,
+    ) -> BTreeMap<TopicPartition, RequestError> {
+        let older = self.moving().filter(|it| !new.contains(it));
+        let all = older.chain(new.iter().copied());
+        let all = Vec::from_iter(all.filter_map(|it| Some((it, image.partition(it)?))));
+        let mut cluster = loads.cluster(image, all.iter().copied());
+        // A copy that runs may have taken its space already.
+        for copies in self.copies(image, loads, |it| it.copying().collect()) {
+            let nodes = cluster.nodes.iter_mut();
+            for node in nodes.filter(|it| copies.nodes.contains(&it.id)) {
+                let with_copy = |it: i64| it.saturating_add_unsigned(copies.bytes.unwrap_or(0));
+                node.free_bytes = node.free_bytes.map(with_copy);
+            }
+        }
+        let mut misfits = BTreeMap::new();
+        for shortage in plan(&cluster, Goal::Assign(&[])).shortages {
+            let (node, missing) = (shortage.id.0, size(shortage.missing_bytes));
+            let message = format!(
+                "node {node} lacks {missing} of disk space for its moves: free space there, or choose another node"
+            );
+            let error = RequestError::new(ErrorCode::KafkaStorageError, message);
+            let stuck = shortage.partitions.iter().filter_map(|it| all.get(*it));
+            let stuck = stuck.filter(|it| new.contains(&it.0));
+            misfits.extend(stuck.map(|it| (it.0, error.clone())));
+        }
+        misfits
     }
 
     /// Begins the copies whose turn it is, and takes back those that their node has no room for any more.

@@ -1,6 +1,8 @@
 //! AlterPartitionReassignments and ElectLeaders. Each partition succeeds or fails on its own.
 
-use chronik_model::{ErrorCode, NodeId, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+
+use chronik_model::{ErrorCode, IntoBTree, NodeId, TopicPartition};
 
 use super::Move;
 use crate::cause::Cause;
@@ -30,19 +32,44 @@ pub struct ElectLeaders {
     pub is_unclean: bool,
 }
 
+/// A move that does not fit is refused, because Kafka's tools could not tell why it waits.
 pub(crate) fn reassign(context: &Context<'_>, request: &Reassign) -> Outcome {
-    let mut draft = Draft::on(context.image);
-    let results = request
-        .partitions
-        .iter()
-        .map(|(partition, target)| match target {
-            Some(target) => begin(context, &mut draft, *partition, target, request),
-            None => cancel(&mut draft, *partition),
-        });
+    let (mut draft, mut reply) = try_moves(context, request, &BTreeMap::new());
+    let gets_copy = |partition: &TopicPartition| {
+        let [old, new] = [context.image, draft.image()].map(|it| it.partition(*partition));
+        let mut states = old.zip(new).into_iter();
+        states.any(|(old, new)| new.waiting().any(|it| !old.target().contains(&it)))
+    };
+    let asked = request.partitions.iter().map(|it| it.0);
+    let new: BTreeSet<_> = asked.filter(gets_copy).into_btree();
+    if let Some(failover) = context.failover.filter(|_| !new.is_empty()) {
+        let misfits = failover.misfits(draft.image(), &new);
+        if !misfits.is_empty() {
+            (draft, reply) = try_moves(context, request, &misfits);
+        }
+    }
     Outcome {
-        reply: ControllerReply::Partitions(results.collect()),
+        reply,
         records: draft.into_records(),
     }
+}
+
+fn try_moves(
+    context: &Context<'_>,
+    request: &Reassign,
+    refused: &BTreeMap<TopicPartition, RequestError>,
+) -> (Draft, ControllerReply) {
+    let mut draft = Draft::on(context.image);
+    let all = request.partitions.iter();
+    let results = all.map(
+        |(partition, target)| match (refused.get(partition), target) {
+            (Some(error), _) => Err(error.clone()),
+            (None, Some(target)) => begin(context, &mut draft, *partition, target, request),
+            (None, None) => cancel(&mut draft, *partition),
+        },
+    );
+    let reply = ControllerReply::Partitions(results.collect());
+    (draft, reply)
 }
 
 pub(crate) fn elect_leaders(context: &Context<'_>, request: &ElectLeaders) -> Outcome {

@@ -1,6 +1,7 @@
 //! AlterPartitionReassignments (API 45), v0 to v1 (KIP-455): moves replicas to other brokers.
 //!
 //! - The answer says that a move has begun. Null replicas cancel it.
+//! - A move that a disk has no room for gets `KAFKA_STORAGE_ERROR`.
 //! - v1 says whether the replication factor may change (KIP-860), and is told the same back.
 //! - The tagged field [`THROTTLE_TAG`] gives the moves a throttle of their own.
 

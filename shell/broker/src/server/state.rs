@@ -84,7 +84,7 @@ impl StateCounter {
                 thread::sleep(pause / FAST_PAUSE_DIVISOR);
                 continue;
             }
-            if self.is_wanted_within(pause) {
+            if self.is_wanted_within(pause, &mut load) {
                 continue;
             }
             release_free_memory();
@@ -100,10 +100,11 @@ impl StateCounter {
         }
     }
 
-    /// Sleeps until the pause is over, or a shard wants the next count.
-    fn is_wanted_within(&self, pause: Duration) -> bool {
+    /// Sleeps until the pause is over, or a shard wants the next count. The reports of the `load` go on meanwhile.
+    fn is_wanted_within(&self, pause: Duration, load: &mut LoadWatch) -> bool {
         (0..pause.as_secs()).any(|_| {
             thread::sleep(Duration::from_secs(1));
+            load.look(&self.hub);
             let mut shards = (0..self.hub.shard_count()).filter_map(|it| self.hub.shard(it));
             shards.any(|shard| shard.wants_count())
         })
@@ -166,7 +167,7 @@ impl StateCounter {
 
 /// A lock is not fair: a thread that takes it again at once comes before those that have waited.
 /// So this sleeps if it has been a while `since` it did.
-pub(super) fn let_others_lock(since: &mut Instant) {
+pub(crate) fn let_others_lock(since: &mut Instant) {
     const TURN: Duration = Duration::from_micros(200);
     if since.elapsed() >= TURN {
         thread::sleep(TURN / 2);

@@ -195,10 +195,12 @@ impl Admin {
         let throttle = client.dice.pick(&[100_000, 1_000_000, u64::MAX]);
         let throttle = throttle.to_be_bytes().to_vec().into();
         request.unknown_tagged_fields.insert(THROTTLE_TAG, throttle);
-        // The first is for a broker that has not registered yet, or a cancellation that would lose records.
+        // The first is for a broker that has not registered yet, or a cancellation that would lose records. The last is for a
+        // full disk.
         let call = change(client).refusals(&[
             ErrorCode::InvalidReplicaAssignment,
             ErrorCode::NoReassignmentInProgress,
+            ErrorCode::KafkaStorageError,
         ]);
         client.ask(&call, &request).await.ok().map(drop)
     }

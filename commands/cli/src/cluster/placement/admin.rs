@@ -16,6 +16,7 @@ use chronik_model::tier::Head;
 use chronik_model::{ErrorCode, IntoBTree, NodeId};
 use chronik_status::examine_rights;
 
+use super::pacing::Pacing;
 use super::progress::Progress;
 
 const CORDON: &str = "cordoned.log.dirs";
@@ -25,6 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const PARTITIONS_PER_REQUEST: usize = 1_000;
 /// A move that copies nothing takes effect at once, and may elect a leader. Producers would wait behind thousands of those.
 const MOVES_AT_ONCE: usize = 200;
+/// The controller of the largest clusters hears of free space within this time.
+const SPACE_PATIENCE: Duration = Duration::from_secs(12);
 
 /// The client of the placement commands.
 pub(super) struct Admin<'a> {
@@ -34,6 +37,7 @@ pub(super) struct Admin<'a> {
     avoided: Vec<NodeId>,
     /// Nodes that a dry run has not really uncordoned.
     assumed_open: Vec<NodeId>,
+    pub(super) pacing: Pacing,
 }
 
 impl<'a> Admin<'a> {
@@ -45,6 +49,7 @@ impl<'a> Admin<'a> {
             asked: None,
             avoided: Vec::new(),
             assumed_open: Vec::new(),
+            pacing: Pacing::default(),
         })
     }
 
@@ -184,29 +189,66 @@ impl<'a> Admin<'a> {
         let changes_factor = moves
             .iter()
             .any(|(place, it)| it.len() != layout.partitions[place].target().len());
-        let moves = moves.iter().map(|(it, to)| (&*it.topic, it.index, &to[..]));
-        let (moves, mut progress) = (Vec::from_iter(moves), Progress::default());
-        for (step, chunk) in moves.chunks(MOVES_AT_ONCE).enumerate() {
-            if step > 0 {
-                progress.pause(|| {
-                    format!(
-                        "{} of {} moves have begun",
-                        step * MOVES_AT_ONCE,
-                        moves.len()
-                    )
-                });
+        let copies = |place: &Place| {
+            let replicas = &layout.partitions[place].replicas;
+            moves[place].iter().any(|it| !replicas.contains(it))
+        };
+        let (mut left, mut progress) = (Vec::from_iter(moves.keys().cloned()), Progress::default());
+        let (mut begun, mut retry) = (0, Retry::within(SPACE_PATIENCE));
+        loop {
+            let (mut misfits, mut pause) = (Vec::new(), None);
+            for (places, after) in self.pacing.steps(&left, MOVES_AT_ONCE, copies) {
+                if let Some(pause) = pause.replace(after) {
+                    progress.pause_for(pause, || {
+                        format!("{begun} of {} moves have begun", moves.len())
+                    });
+                }
+                let step = places
+                    .iter()
+                    .map(|it| (&*it.topic, it.index, &moves[it][..]));
+                let refused = self.begin(&Vec::from_iter(step), changes_factor, throttle)?;
+                begun += places.len().saturating_sub(refused.len());
+                misfits.extend(refused);
             }
-            let call = calls::reassign(chunk, changes_factor, throttle);
-            self.attempt(|client, to| {
-                let answers = client.call(to, &call)?.or_refused("move replicas")?;
-                (answers.into_iter()).try_for_each(|(name, answer)| match answer {
-                    Err(error) if error.is(ErrorCode::UnknownTopicOrPartition) => Ok(()),
-                    Err(error) if error.is(ErrorCode::NoReassignmentInProgress) => Ok(()),
-                    answer => answer.or_refused(format_args!("move {}", Place::from(name))),
-                })
-            })?;
+            // A move may need the space that one of a later step frees.
+            if misfits.len() < left.len() {
+                retry = Retry::within(SPACE_PATIENCE);
+            }
+            left = misfits.iter().map(|it| it.0.clone()).collect();
+            match misfits.pop() {
+                None => return Ok(()),
+                Some((_, error)) if !retry.again() => return Err(error),
+                Some(_) => {}
+            }
         }
-        Ok(())
+    }
+
+    /// Returns the moves for which the controller sees no space.
+    fn begin(
+        &mut self,
+        moves: &[(&str, i32, &[NodeId])],
+        changes_factor: bool,
+        throttle: Option<u64>,
+    ) -> ClientResult<Vec<(Place, ClientError)>> {
+        let call = calls::reassign(moves, changes_factor, throttle);
+        self.attempt(|client, to| {
+            let mut misfits = Vec::new();
+            for (name, answer) in client.call(to, &call)?.or_refused("move replicas")? {
+                let place = Place::from(name);
+                let Err(error) = answer.or_refused(format!("move {place}")) else {
+                    continue;
+                };
+                let is = |code| error.code() == Some(code);
+                if is(ErrorCode::KafkaStorageError) {
+                    misfits.push((place, error));
+                } else if !is(ErrorCode::UnknownTopicOrPartition)
+                    && !is(ErrorCode::NoReassignmentInProgress)
+                {
+                    return Err(error);
+                }
+            }
+            Ok(misfits)
+        })
     }
 
     /// Asks for elections. A partition that has no candidate at the moment keeps its leader.

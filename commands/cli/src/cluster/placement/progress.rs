@@ -32,6 +32,11 @@ impl Progress {
 
     /// Waits a moment, and says from time to time what for.
     pub(super) fn pause(&mut self, line: impl FnOnce() -> String) {
+        self.pause_for(PAUSE, line);
+    }
+
+    /// The same for so long, if that is more.
+    pub(super) fn pause_for(&mut self, time: Duration, line: impl FnOnce() -> String) {
         if self
             .looked_at
             .is_none_or(|at| at.elapsed() >= LINE_INTERVAL)
@@ -39,7 +44,7 @@ impl Progress {
             self.say(line());
             self.looked_at = Some(Instant::now());
         }
-        thread::sleep(PAUSE);
+        thread::sleep(time.max(PAUSE));
     }
 }
 

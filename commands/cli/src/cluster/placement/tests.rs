@@ -103,3 +103,19 @@ fn rates_have_binary_units() {
         assert!(parse_rate(bad).is_err(), "{bad}");
     }
 }
+
+#[test]
+fn a_step_takes_time_by_the_records_of_its_partitions() {
+    let steps = |written: &[u64], most| {
+        let mut layout = layout("a", &vec![&[1][..]; written.len()]);
+        for (placed, written) in layout.partitions.values_mut().zip(written) {
+            placed.rates.written = *written;
+        }
+        let places = layout.places(|_, _| true);
+        let steps = Pacing::of(&layout).steps(&places, most, |_| true);
+        Vec::from_iter(steps.iter().map(|it| (it.0.len(), it.1.as_secs())))
+    };
+    assert_eq!(steps(&[1_000; 5], 3), [(3, 0), (2, 0)]);
+    let busy = [125_000, 0, 10_000, 740_000, 125_000];
+    assert_eq!(steps(&busy, 200), [(1, 3), (3, 5), (1, 0)]);
+}

@@ -12,6 +12,11 @@ const FOUR: [i32; 4] = [1, 2, 3, 4];
 impl Bench {
     /// A second passes, and each node reports so many MiB left to its producers. All partitions have `mib`, and get 1 kB.
     fn reports_load(&mut self, room_mib: [i64; 4], mib: u64) {
+        self.reports_of(&room_mib, mib, 0);
+    }
+
+    /// The same for the first nodes. The partitions have got `burst_bytes` on top.
+    fn reports_of(&mut self, room_mib: &[i64], mib: u64, burst_bytes: u64) {
         self.passes(1_000, &FOUR);
         for (id, room_mib) in FOUR.map(NodeId).into_iter().zip(room_mib) {
             let led = self.node.published.partitions();
@@ -20,7 +25,7 @@ impl Bench {
                 partition,
                 leader_epoch: state.leader_epoch,
                 bytes: mib * MIB,
-                bytes_in: self.node.now.mono.0 / 1_000_000,
+                bytes_in: self.node.now.mono.0 / 1_000_000 + burst_bytes,
                 bytes_out: 0,
             });
             let request = ControllerRequest::Load(LoadReport {
@@ -44,6 +49,43 @@ impl Bench {
         (0..8).for_each(|_| self.reports_load(room_mib, mib));
     }
 
+    /// What producers write to each partition in a second, if the controller tells it.
+    fn written(&mut self) -> Option<Vec<u64>> {
+        let ControllerReply::Rates(rates) = self.node.ask(ControllerRequest::Rates) else {
+            panic!("another reply");
+        };
+        Some(rates?.0.iter().map(|it| it.1.written).collect())
+    }
+
+    /// Node 1 has 70 partitions, and is asked to move them all to node 4.
+    fn moving_many(room_mib: i64, mib: u64) -> Self {
+        let mut bench = Self::without_topic(&FOUR);
+        let assignments = Vec::from_iter((0..70).map(|it| (PartitionIndex(it), vec![NodeId(1)])));
+        bench.node.send(create(vec![NewTopic {
+            assignments,
+            ..topic("t", -1, -1)
+        }]));
+        bench.node.flush();
+        bench.reports_load([700, 0, 0, room_mib], mib);
+        let to_four = |it: (TopicPartition, _)| (it.0, Some(vec![NodeId(4)]));
+        bench.node.send(ControllerRequest::Reassign(Reassign {
+            partitions: bench.node.published.partitions().map(to_four).collect(),
+            may_change_factor: false,
+            throttle: None,
+        }));
+        (0..3).for_each(|_| bench.reports_load([700, 0, 0, room_mib], mib));
+        bench
+    }
+
+    /// How many partitions are being copied, and how many move.
+    fn under_way(&self) -> [usize; 2] {
+        let all = || self.node.published.partitions().map(|it| it.1);
+        [
+            all().filter(|it| it.copying().next().is_some()).count(),
+            all().filter(|it| it.moving.is_some()).count(),
+        ]
+    }
+
     /// The nodes of the first partition that copy, and those that wait.
     fn copies(&self) -> [Vec<i32>; 2] {
         let state = self.partition();
@@ -58,6 +100,13 @@ impl Bench {
 fn p5_a_copy_waits_until_its_node_is_known_to_have_room() {
     let mut bench = Bench::of_four();
     bench.reports_load([500, 500, 500, 131], 100);
+    assert_eq!(bench.moves(&[1, 2, 4]), Err(ErrorCode::KafkaStorageError));
+    assert!(bench.partition().moving.is_none());
+    bench.reports_load([500, 500, 500, 132], 100);
+    bench.moves(&[1, 2, 4]).unwrap();
+    bench.reports_load([500, 500, 500, 0], 100);
+    bench.keeps_reporting([500, 500, 500, 131], 100);
+    // To ask again, for another throttle, is no new move.
     bench.moves(&[1, 2, 4]).unwrap();
     assert_eq!(bench.copies(), [vec![], vec![4]]);
     assert_eq!(bench.partition().replicas, ALL.map(NodeId));
@@ -77,29 +126,15 @@ killed_by!(
 
 #[test]
 fn p5_a_node_copies_a_few_partitions_at_a_time_and_no_more_than_fit() {
-    let copying = |room_mib, mib| {
-        let mut bench = Bench::without_topic(&FOUR);
-        let assignments = Vec::from_iter((0..70).map(|it| (PartitionIndex(it), vec![NodeId(1)])));
-        bench.node.send(create(vec![NewTopic {
-            assignments,
-            ..topic("t", -1, -1)
-        }]));
-        bench.node.flush();
-        bench.reports_load([700, 0, 0, room_mib], mib);
-        let to_four = |it: (TopicPartition, _)| (it.0, Some(vec![NodeId(4)]));
-        bench.node.send(ControllerRequest::Reassign(Reassign {
-            partitions: bench.node.published.partitions().map(to_four).collect(),
-            may_change_factor: false,
-            throttle: None,
-        }));
-        (0..3).for_each(|_| bench.reports_load([700, 0, 0, room_mib], mib));
-        let all = bench.node.published.partitions();
-        all.filter(|it| it.1.copying().next().is_some()).count()
-    };
-    assert_eq!(
-        [copying(700, 0), copying(700, 50), copying(140, 50)],
-        [64, 4, 2]
-    );
+    let asked = [(700, 0), (700, 50), (140, 50)];
+    let under_way = asked.map(|(room_mib, mib)| Bench::moving_many(room_mib, mib).under_way());
+    assert_eq!(under_way, [[64, 70], [4, 13], [2, 2]]);
+    let mut bench = Bench::moving_many(700, 50);
+    bench.reports_load([700, 0, 0, 15], 50);
+    bench.keeps_reporting([700, 0, 0, 231], 50);
+    assert_eq!(bench.under_way(), [3, 13]);
+    bench.keeps_reporting([700, 0, 0, 232], 50);
+    assert_eq!(bench.under_way(), [4, 13]);
 }
 
 #[test]
@@ -185,4 +220,31 @@ fn a_partition_keeps_its_rates_when_its_leader_changes() {
         Vec::from_iter(rates.0.iter().map(|it| it.1)),
         [Rates { written, read }]
     );
+}
+
+#[test]
+fn a_change_of_leader_gives_a_past_burst_no_more_weight() {
+    let written = |changes_leader: bool| {
+        let mut bench = Bench::of_four();
+        bench.reports_load([500; 4], 1);
+        for second in 0..10 {
+            if changes_leader && second == 5 {
+                bench.moves(&[2, 1, 3]).unwrap();
+                bench.elects(false).unwrap();
+            }
+            bench.reports_of(&[500; 4], 1, 90_000);
+        }
+        bench.written().unwrap()[0]
+    };
+    assert!(written(true).abs_diff(written(false)) < 100);
+}
+
+#[test]
+fn rates_wait_until_each_node_has_reported_twice() {
+    let mut bench = Bench::of_four();
+    (0..5).for_each(|_| bench.reports_of(&[500; 3], 1, 0));
+    bench.reports_load([500; 4], 1);
+    assert_eq!(bench.written(), None);
+    bench.reports_load([500; 4], 1);
+    assert_eq!(bench.written(), Some(vec![1_000]));
 }
