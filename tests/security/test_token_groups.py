@@ -65,6 +65,10 @@ def test_every_leader_holds_a_client_to_the_acls_of_its_groups(bearers: Bearers,
         ("pay", {}, REFUSED),
         # Their groups are not known, so they may be contractors.
         ("ann", {"_claim_names": {"groups": "src1"}}, REFUSED),
+        ("ann", {"groups": "staff,contractors"}, REFUSED),
+        ("ann", {"groups": '["contractors"]'}, REFUSED),
+        ("bob", {"groups": "staff,operators"}, REFUSED),
+        ("ann", {"groups": "CN=staff,OU=groups"}, ALLOWED),
         ("ann", {"groups": [{"name": "contractors"}]}, REFUSED),
         ("ann", {"groups": [*map(str, range(1_000)), "contractors"]}, REFUSED),
     ]:
@@ -132,14 +136,23 @@ def test_the_ports_for_http_know_the_groups_of_their_caller(bearers: Bearers, gu
             assert written.status == (200 if is_allowed else 403), (user, groups, written)
 
 
-def test_the_claim_may_be_nested_or_have_dots_in_its_name(request: pytest.FixtureRequest):
+@pytest.mark.parametrize(
+    ("name", "claims"),
+    [
+        ("realm.roles", [{"realm": {"roles": ["ops"]}}, {"realm.roles": ["ops"]}]),
+        ("access.kafka.prod.roles", [{"access": {"kafka": {}, "kafka.prod": {"roles": ["ops"]}}}]),
+        ("scope", [{"scope": "profile ops"}]),
+    ],
+)
+def test_the_claim_may_be_nested_or_have_dots_in_its_name(
+    request: pytest.FixtureRequest, name: str, claims: list[dict]
+):
     root = scratch(request)
     server, issuer = ChronikBroker(root, AUTHORIZER | SMALL_JOURNAL), Issuer(root / "issuer")
     server.properties |= sasl_listener(server, BEARER) | issuer.properties() | {"super.users": "Group:ops"}
-    server.properties["listener.name.clients.chronik.oauthbearer.groups.claim.name"] = "realm.roles"
+    server.properties["listener.name.clients.chronik.oauthbearer.groups.claim.name"] = name
     serve(request, server)
-    claims = [{"realm": {"roles": ["ops"]}}, {"realm.roles": ["ops"]}, {"groups": ["ops"]}]
-    for number, (one, expected) in enumerate(zip(claims, (0, 0, TOPIC_REFUSED), strict=True)):
+    for number, (one, expected) in enumerate([*((it, 0) for it in claims), ({"groups": ["ops"]}, TOPIC_REFUSED)]):
         with closing(Caller(server, issuer.login("ann", **one))) as caller:
             assert max(error_codes(caller.ask("CreateTopics", topics=[new_topic(f"t{number}")]))) == expected
 

@@ -36,7 +36,7 @@ def test_an_entry_stands_for_its_acls_and_takes_them_along(request: pytest.Fixtu
     assert "Nothing to change" in shared.apply("--delete-unlisted", "acls", acls=[extra])
 
     assert "limits.bytes" in shared.apply(teams=[team("ads")])
-    assert acls() == {("User:ads", "ads."), ("User:pay", "ads.t")}
+    assert acls() == {("User:ads", "ads."), ("User:ads", "dlq.ads."), ("User:pay", "ads.t")}
     assert shared.create("pay", "ads.v") == TOPIC_REFUSED
     history = json.loads(shared.run("config", "history", "-o", "json").stdout)
     assert (history[-1]["resource"], history[-1]["key"]) == ("team ads", "users")

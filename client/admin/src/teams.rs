@@ -36,14 +36,19 @@ pub fn all(client: &mut Client) -> ClientResult<Teams> {
 /// What allows a team's users everything on the topics, groups and transactional ids with its prefix.
 pub fn acls(team: &Team) -> impl Iterator<Item = Acl> {
     team.users().flat_map(|principal| {
-        ["topic", "group", "transactional-id"].map(|resource_type| Acl {
-            principal: principal.to_owned(),
-            resource_type,
-            name: team.prefix().to_owned(),
-            pattern: "prefixed",
-            permission: "allow",
-            operation: "all",
-            host: "*".to_owned(),
-        })
+        let topics = team.topic_prefixes().map(|it| ("topic", it));
+        let ids = ["group", "transactional-id"].map(|it| (it, team.prefix().to_owned()));
+        topics
+            .into_iter()
+            .chain(ids)
+            .map(move |(resource_type, name)| Acl {
+                principal: principal.to_owned(),
+                resource_type,
+                name,
+                pattern: "prefixed",
+                permission: "allow",
+                operation: "all",
+                host: "*".to_owned(),
+            })
     })
 }

@@ -176,9 +176,11 @@ impl ClientError {
             }
             Some(_) | None => name,
         };
-        // A mirrored or fenced topic answers with this code too, and says why.
-        let is_explained =
-            known == Some(ErrorCode::NotEnoughReplicas) && message.is_some_and(|it| !it.is_empty());
+        // These codes have several causes, such as a mirrored or fenced topic. A message says which.
+        let is_explained = matches!(
+            known,
+            Some(ErrorCode::NotEnoughReplicas | ErrorCode::PolicyViolation)
+        ) && message.is_some_and(|it| !it.is_empty());
         Self::Refused {
             what: what.into(),
             why,
@@ -368,6 +370,10 @@ const ADVICE: &[(ErrorCode, &str)] = &[
     (
         ErrorCode::InvalidReplicationFactor,
         ". There are no more replicas than brokers",
+    ),
+    (
+        ErrorCode::PolicyViolation,
+        ". A limit or a bound of its team may forbid that, or a limit of the cluster: see team list and doctor",
     ),
     (ErrorCode::InvalidConfig, ". See the keys with: config get"),
     (

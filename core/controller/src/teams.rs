@@ -25,14 +25,13 @@ impl MetadataImage {
         &self.teams
     }
 
-    /// The topics of a team, by name.
+    /// The topics of a team.
     pub fn topics_of<'a>(&'a self, team: &'a Team) -> impl Iterator<Item = &'a Arc<TopicImage>> {
         use std::ops::Bound::{Included, Unbounded};
-        let prefix = team.prefix();
-        let from = self
-            .topic_ids
-            .range::<_, str>((Included(prefix), Unbounded));
-        let own = from.take_while(move |(name, _)| name.as_str().starts_with(prefix));
+        let own = team.topic_prefixes().into_iter().flat_map(|prefix| {
+            let from = (self.topic_ids).range::<_, str>((Included(prefix.as_str()), Unbounded));
+            Vec::from_iter(from.take_while(|(name, _)| name.as_str().starts_with(&prefix)))
+        });
         own.filter_map(|(_, topic_id)| self.topics.get(topic_id))
     }
 
@@ -60,7 +59,7 @@ impl TeamRoom {
         let used = self.0.entry(team.name.clone());
         let used = *used.or_insert_with(|| image.partitions_of(team));
         let checked = team.check_partitions(used, more as u64);
-        (checked.and_then(|()| team.check_bounds(value_of))).map_err(violation)
+        (checked.and_then(|()| team.check_bounds(topic, value_of))).map_err(violation)
     }
 
     /// Counts partitions that have passed [`Self::check`] and all other rules.
@@ -86,10 +85,11 @@ pub(crate) fn check_change(
         return Ok(());
     };
     let value_of = |key: &str| {
-        let is_changed = topic.configs.get(key) != altered.get(key);
-        is_changed.then(|| context.validator.topic_value(altered, key))?
+        // A value can follow that of another key.
+        let [old, new] = [&topic.configs, altered].map(|it| context.validator.topic_value(it, key));
+        (old != new || topic.configs.get(key) != altered.get(key)).then_some(new)?
     };
-    team.check_bounds(value_of).map_err(violation)?;
+    (team.check_bounds(topic.name.as_str(), value_of)).map_err(violation)?;
     if min_isr(context, altered) <= min_isr(context, &topic.configs) {
         return Ok(());
     }
@@ -129,9 +129,12 @@ pub(crate) fn check_replicas(
     topic: TopicId,
     replicas: usize,
 ) -> Result<(), RequestError> {
-    let team = (image.topic(topic)).and_then(|it| image.teams.owner_of(it.name.as_str()));
+    let name = image.topic(topic).map_or("", |it| it.name.as_str());
+    let team = image.teams.owner_of(name);
     let value_of = |key: &str| (key == "replicas").then(|| replicas.to_string());
-    team.map_or(Ok(()), |it| it.check_bounds(value_of).map_err(violation))
+    team.map_or(Ok(()), |it| {
+        it.check_bounds(name, value_of).map_err(violation)
+    })
 }
 
 fn min_isr(context: &Context<'_>, configs: &ConfigMap) -> usize {

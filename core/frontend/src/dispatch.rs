@@ -87,6 +87,8 @@ impl Frontend {
         let has_other_groups = !is_first && before.groups != connection.client.groups;
         if is_first {
             self.telemetry.enter(now, &self.env, connection);
+        } else if has_other_groups {
+            self.telemetry.follow_groups(connection);
         }
         if let Some(reply) = reply {
             self.connections.reply(id, reply);

@@ -99,6 +99,14 @@ impl Telemetry {
         });
     }
 
+    /// A new token has changed the groups of a connection, and perhaps the team of its user.
+    pub(super) fn follow_groups(&mut self, connection: &Connection) {
+        if let Some(counted) = &connection.counted {
+            let groups = connection.client.groups.names();
+            self.with_store(|store| store.users().set_groups(counted, groups));
+        }
+    }
+
     /// Forgets a connection that is closed.
     pub(super) fn leave(&mut self, now: Now, connection: &Connection) {
         if let Some(counted) = &connection.counted {

@@ -57,7 +57,7 @@ impl ClusterView {
                 "replicas" => Some(topic.partitions.first()?.target().len().to_string()),
                 _ => topic_value(key, &topic.configs, &layers),
             };
-            let why = team.check_bounds(value_of).err()?;
+            let why = team.check_bounds(topic.name.as_str(), value_of).err()?;
             Some(format!("topic {}: {why}", topic.name))
         });
         let outside = outside.take(NAMED_TOPICS).collect();

@@ -74,7 +74,7 @@ struct Account {
     /// The bytes of its closed connections.
     closed: Totals,
     last_close: Mono,
-    /// Those of its newest connection.
+    /// Those of its newest login.
     groups: Vec<Box<str>>,
     /// It never changes, so that no counter of the metrics falls.
     is_listed: bool,
@@ -132,6 +132,13 @@ impl Users {
         account.open.insert(number, Arc::clone(traffic));
         groups.clone_into(&mut account.groups);
         UserConnection { user, number }
+    }
+
+    /// The connection has logged in again, with other groups.
+    pub fn set_groups(&mut self, connection: &UserConnection, groups: &[Box<str>]) {
+        let account = self.by_name.get_mut(&connection.user);
+        let account = account.expect("a user stays while it has a connection");
+        groups.clone_into(&mut account.groups);
     }
 
     /// The connection is closed. Its bytes stay.

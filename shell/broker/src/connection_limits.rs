@@ -194,7 +194,7 @@ impl OpenConnections {
 }
 
 impl Pass {
-    /// Counts the connection for a user, unless it is a broker's or has a user already. A super user has no `limits`.
+    /// Counts the connection for a user, unless it is a broker's. A further login changes only the groups. A super user has no `limits`.
     ///
     /// # Errors
     /// Which limit is reached.
@@ -205,9 +205,12 @@ impl Pass {
         teams: &Arc<Teams>,
         limits: Option<UserLimits>,
     ) -> Result<(), Refusal> {
-        if self.host.is_some() && self.user.is_none() {
+        if self.host.is_some() {
             let users = &mut lock(&self.open.counts).users;
-            self.user = Some(users.enter(user, groups, teams, limits)?);
+            match &self.user {
+                Some(known) => users.set_groups(known, groups, teams),
+                None => self.user = Some(users.enter(user, groups, teams, limits)?),
+            }
         }
         Ok(())
     }

@@ -17,6 +17,8 @@ use super::settings::for_brokers;
 use super::wanted::Wanted;
 use super::yaml::{Location, Node};
 
+const UNITS: &str = ". Write a whole number, which may end in K, M, G or T: 50G is 50 GiB";
+
 /// A team of the files.
 #[derive(Debug)]
 pub(super) struct WantedTeam {
@@ -49,7 +51,9 @@ pub(super) fn read(item: &Node, mistakes: &mut Mistakes) -> ClientResult<WantedT
         settings.push(([Team::BOUNDS, &entry.key].concat(), entry, value));
     }
     let settings = settings.into_iter().filter_map(|(key, node, value)| {
-        let checked = Team::check_setting(&key, &value).map_err(|why| node.at.error(why));
+        let has_unit = key.ends_with("bytes") && value.contains(char::is_alphabetic);
+        let advice = if has_unit { UNITS } else { "" };
+        let checked = Team::check_setting(&key, &value).map_err(|why| node.at.error(why + advice));
         mistakes.note(checked).map(|()| (key, value))
     });
     let team = Team {
@@ -63,7 +67,8 @@ pub(super) fn read(item: &Node, mistakes: &mut Mistakes) -> ClientResult<WantedT
 pub(super) fn fields(team: &Team) -> [(&'static str, Value); 5] {
     let users = Vec::from_iter(team.users().map(|it| {
         let name = it.strip_prefix("User:");
-        name.filter(|name| !name.contains(':')).unwrap_or(it)
+        name.filter(|name| principal(name).is_ok_and(|read| read == it))
+            .unwrap_or(it)
     }));
     let section = |start| {
         let all: BTreeMap<_, _> = team.section(start).into_btree();
@@ -119,7 +124,7 @@ pub(super) fn changing<'a>(
 ) -> Option<&'a Team> {
     let mut teams = wanted.teams.values().map(|it| &it.team);
     let team =
-        teams.find(|it| !it.prefix().is_empty() && topic.as_str().starts_with(it.prefix()))?;
+        teams.find(|it| !it.prefix().is_empty() && Team::covers(it.prefix(), topic.as_str()))?;
     (current.teams.get(&team.name) != Some(team)).then_some(team)
 }
 
@@ -153,11 +158,12 @@ pub(super) fn check_topics(
             let own = current
                 .topics
                 .iter()
-                .filter(|it| it.0.as_str().starts_with(team.prefix()));
+                .filter(|it| Team::covers(team.prefix(), it.0.as_str()));
             own.map(|it| it.1.partitions as u64).sum::<u64>()
         });
         let checked = team.check_partitions(*used, more);
-        let checked = checked.and_then(|()| team.check_bounds(|key| values.get(key).cloned()));
+        let checked =
+            checked.and_then(|()| team.check_bounds(name.as_str(), |key| values.get(key).cloned()));
         let checked = checked.map_err(|why| wanted.topics[name].at.error(why));
         *used += mistakes.note(checked).map_or(0, |()| more);
     }
@@ -178,11 +184,24 @@ fn edits(old: Option<&Team>, new: &BTreeMap<String, String>) -> ConfigEdits {
         .collect()
 }
 
-/// A name without a type is that of a user.
+/// A name without a type is that of a user, unless it looks like a list, or like what YAML leaves of `[CN=ann,O=x]`.
 fn principal(text: &str) -> Result<String, &'static str> {
     match text {
         _ if text.contains(';') => Err("a list has one user in each item, without a ;"),
         _ if text.contains(':') => Ok(text.to_owned()),
+        _ if text.contains(',') && !text.contains('=') => {
+            Err("write several users as [ann, bob], and a name with a comma as \"User:NAME\"")
+        }
+        _ if !text.contains(',')
+            && matches!(
+                text.split_once('='),
+                Some(("OU" | "O" | "L" | "ST" | "C" | "DC", _))
+            ) =>
+        {
+            Err(
+                "put the name of a certificate in quotes, or write User: before one with a single part",
+            )
+        }
         _ => Ok(format!("User:{text}")),
     }
 }
@@ -196,8 +215,12 @@ fn bound(key: &str, text: &str) -> String {
     }
 }
 
-/// Bytes may end in K, M, G or T.
+/// Bytes may end in K, M, G or T, or in the same as Gi or GiB.
 fn number(key: &str, text: &str) -> String {
-    let bytes = parse_rate(text).ok().filter(|_| key.ends_with("bytes"));
+    let short = ["iB", "i"].iter().find_map(|it| text.strip_suffix(it));
+    let short = short.filter(|it| it.ends_with(char::is_alphabetic));
+    let bytes = parse_rate(short.unwrap_or(text))
+        .ok()
+        .filter(|_| key.ends_with("bytes"));
     bytes.map_or_else(|| text.to_owned(), |it| it.to_string())
 }

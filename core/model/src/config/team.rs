@@ -1,6 +1,7 @@
 //! Teams: a prefix of names, its users, limits for all that has the prefix, and bounds for each of its topics.
 //!
 //! A team is stored as the settings of a resource. No two prefixes overlap, so a topic or a group has at most one team.
+//! Topics for dead letters have to begin with `dlq.`, so they are the team's if its prefix follows that.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -75,10 +76,10 @@ impl Teams {
         self.0.get(name)
     }
 
-    /// The team whose prefix a topic or a group has.
+    /// The team of a topic.
     #[must_use]
-    pub fn owner_of(&self, name: &str) -> Option<&Team> {
-        self.iter().find(|it| name.starts_with(it.prefix()))
+    pub fn owner_of(&self, topic: &str) -> Option<&Team> {
+        self.iter().find(|it| Team::covers(it.prefix(), topic))
     }
 
     /// The one team for which a user's connections count: the first that names the user, or else one of its groups.
@@ -119,8 +120,7 @@ impl Teams {
         let (own, others) = (team.prefix(), || {
             self.iter().filter(|it| it.name != team.name)
         });
-        let overlaps = |it: &&Team| it.prefix().starts_with(own) || own.starts_with(it.prefix());
-        if let Some(other) = others().find(overlaps) {
+        if let Some(other) = others().find(|it| overlap(it.prefix(), own)) {
             let (name, prefix) = (&other.name, other.prefix());
             return Err(format!(
                 "prefix {own} overlaps with {prefix} of team {name}: change or delete that team first"
@@ -152,6 +152,18 @@ impl Team {
         self.settings.get(Self::PREFIX).map_or("", String::as_str)
     }
 
+    /// Begin the names of its topics: its prefix, and that of their dead letters.
+    #[must_use]
+    pub fn topic_prefixes(&self) -> [String; 2] {
+        ["", DEAD_LETTERS].map(|it| [it, self.prefix()].concat())
+    }
+
+    /// Whether a topic is that of the team with this prefix.
+    #[must_use]
+    pub fn covers(prefix: &str, topic: &str) -> bool {
+        without_dead_letters(topic).starts_with(prefix)
+    }
+
     /// Principals, such as `User:ann` and `Group:ads`.
     pub fn users(&self) -> impl Iterator<Item = &str> {
         let list = self.settings.get(Self::USERS).into_iter();
@@ -175,9 +187,14 @@ impl Team {
     ///
     /// # Errors
     /// The first bound that is broken, as a sentence.
-    pub fn check_bounds(&self, value_of: impl Fn(&str) -> Option<String>) -> Result<(), String> {
+    pub fn check_bounds(
+        &self,
+        topic: &str,
+        value_of: impl Fn(&str) -> Option<String>,
+    ) -> Result<(), String> {
         for (key, bound) in self.section(Self::BOUNDS) {
-            let Some(value) = value_of(key).filter(|it| !is_within(key, bound, it)) else {
+            let breaks = |it: &String| !is_within(key, bound, it) && !self.spares(topic, key, it);
+            let Some(value) = value_of(key).filter(breaks) else {
                 continue;
             };
             let allowed = match bound.split_once(Self::RANGE) {
@@ -237,11 +254,24 @@ impl Team {
             (Self::PREFIX, _) if value.starts_with('_') => {
                 Err("only the cluster's own topics begin with _".to_owned())
             }
+            (Self::PREFIX, _) if !value.is_empty() && overlap(value, DEAD_LETTERS) => Err(format!(
+                "{DEAD_LETTERS} begins the topics for dead letters of all teams"
+            )),
             (Self::PREFIX, _) => check_name(value),
             (Self::USERS, _) => value.split(';').try_for_each(check_user),
             _ => Ok(()),
         };
         checked.map_err(|why| format!("{name}: {why}"))
+    }
+
+    /// Kafka Streams gives its repartition topics no retention, and deletes their records itself. A team that may compact
+    /// can keep records for ever anyway, so the name gains it nothing.
+    fn spares(&self, topic: &str, key: &str, value: &str) -> bool {
+        const POLICY: &str = "cleanup.policy";
+        let mut policies = self.section(Self::BOUNDS).filter(|it| it.0 == POLICY);
+        matches!((key, value), ("retention.ms" | "local.retention.ms", "-1"))
+            && topic.ends_with("-repartition")
+            && policies.all(|(_, bound)| is_within(POLICY, bound, "compact"))
     }
 
     fn check(&self) -> Result<(), String> {
@@ -276,7 +306,12 @@ impl TeamLimit {
 }
 
 impl Allowances {
-    /// That of the team of a topic or a group.
+    /// That of the team of a topic.
+    pub fn of_topic(&mut self, topic: &str) -> Option<&mut Allowance> {
+        self.of(without_dead_letters(topic))
+    }
+
+    /// That of the team of a group.
     pub fn of(&mut self, name: &str) -> Option<&mut Allowance> {
         let mut before = self.0.range_mut::<str, _>((Unbounded, Included(name)));
         let (prefix, allowance) = before.next_back()?;
@@ -291,7 +326,23 @@ pub fn topic_value(
     overrides: &BTreeMap<String, String>,
     layers: &Layers<'_>,
 ) -> Option<String> {
-    Some(effective(topic_key(name)?, overrides, layers).into_owned())
+    let value = effective(topic_key(name)?, overrides, layers);
+    match name.strip_prefix("local.") {
+        Some(of_both_tiers) if value.parse() == Ok(-2_i64) => {
+            topic_value(of_both_tiers, overrides, layers)
+        }
+        Some(_) | None => Some(value.into_owned()),
+    }
+}
+
+fn without_dead_letters(topic: &str) -> &str {
+    topic.strip_prefix(DEAD_LETTERS).unwrap_or(topic)
+}
+
+/// Of two topics that differ only in `.` and `_`, the first keeps the other from being created.
+fn overlap(one: &str, other: &str) -> bool {
+    let is_alike = |(a, b)| a == b || matches!((a, b), (b'.', b'_') | (b'_', b'.'));
+    one.bytes().zip(other.bytes()).all(is_alike)
 }
 
 fn team_key(name: &str) -> Option<&'static ConfigKey> {
@@ -367,6 +418,8 @@ fn is_within(key: &str, bound: &str, value: &str) -> bool {
 }
 
 const MAX_NAME_BYTES: usize = 100;
+/// The default of `errors.deadletterqueue.topic.name.prefix`.
+const DEAD_LETTERS: &str = "dlq.";
 
 config_keys! { KEYS:
     "bounds." String [] ANY, PerTopic Honoured
@@ -430,6 +483,8 @@ mod tests {
             ("prefix", "ads*"),
             ("prefix", "__"),
             ("prefix", ""),
+            ("prefix", "dl"),
+            ("prefix", "dlq.ads."),
             ("users", "ann"),
             ("users", "User:ann;group:ads"),
             ("users", "User:*"),
@@ -455,9 +510,11 @@ mod tests {
         assert_eq!(put("b", "pay.", "User:CN=ann,O=x;Group:staff"), Ok(()));
         assert!(put("c", "ads", "User:c").is_err());
         assert!(put("c", "ads.x", "User:c").is_err());
+        assert!(put("c", "ads_", "User:c").is_err());
         let name = |team: Option<&Team>| team.map(|it| it.name.clone()).unwrap_or_default();
         let staff = ["staff".into()];
         assert_eq!(name(teams.owner_of("pay.t")), "b");
+        assert_eq!(name(teams.owner_of("dlq.pay.t")), "b");
         assert_eq!(name(teams.owner_of("pay")), "");
         assert_eq!(name(teams.of_user("CN=ann,O=x", &staff)), "b");
         assert_eq!(name(teams.of_user("bob", &staff)), "a");

@@ -108,21 +108,21 @@ impl JwtRules {
         Ok((subject, self.groups(&claims), until_ms))
     }
 
-    /// A claim's own name may have dots, so the whole name is tried before the path.
     fn groups(&self, claims: &Map<String, Value>) -> Groups {
         let name = self.groups_claim.as_str();
-        let nested = || {
-            let (first, rest) = name.split_once('.')?;
-            rest.split('.').try_fold(claims.get(first)?, Value::get)
-        };
         // Entra ID leaves out a long list, and says so in one of these ways.
         let is_left_out = || {
             (claims.get("_claim_names")).is_some_and(|it| it.get(name).is_some())
                 || (name == "groups" && claims.contains_key("hasgroups"))
         };
-        match claims.get(name).or_else(nested) {
+        match claim(claims, name) {
             None | Some(Value::Null) if is_left_out() => Groups::Unknown,
             None | Some(Value::Null) => Groups::None,
+            // RFC 8693, 4.2.
+            Some(Value::String(all)) if matches!(name, "scope" | "scp") => {
+                Groups::of(all.split_ascii_whitespace())
+            }
+            Some(Value::String(text)) if may_be_list(text) => Groups::Unknown,
             Some(Value::String(one)) => Groups::of([one.as_str()]),
             Some(Value::Array(all)) if all.iter().all(Value::is_string) => {
                 Groups::of(all.iter().filter_map(Value::as_str))
@@ -139,6 +139,23 @@ impl JwtRules {
             Some(one) => is_expected(one),
         }
     }
+}
+
+/// A dot of the path leads into an object, or is a part of a name. The longest name comes first.
+fn claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
+    claims.get(path).or_else(|| {
+        path.rmatch_indices('.').find_map(|(at, _)| {
+            let (name, rest) = path.split_at(at);
+            claim(claims.get(name)?.as_object()?, rest.strip_prefix('.')?)
+        })
+    })
+}
+
+/// Some issuers join groups into one string. Taken for one group, it would escape their denials. Taken for several, a
+/// group `x,ops` would have the rights of `ops`. The commas of a distinguished name join no groups.
+fn may_be_list(text: &str) -> bool {
+    let is_distinguished = text.split(',').all(|it| it.contains('='));
+    text.starts_with('[') || text.contains(';') || (text.contains(',') && !is_distinguished)
 }
 
 /// Keys and addresses in the header (`jwk`, `jku`, `x5u`) are never used.

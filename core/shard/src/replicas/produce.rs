@@ -287,7 +287,7 @@ impl Replicas {
             && let Some(view) = &self.view
             && let Some(topic) = view.image.topic(partition.topic_id)
             && let Some(state) = topic.partition(partition.partition)
-            && let Some(left) = self.allowances.of(topic.name.as_str())
+            && let Some(left) = self.allowances.of_topic(topic.name.as_str())
         {
             let before = left.bytes;
             left.bytes = before.saturating_sub((bytes * state.target().len()) as u64);

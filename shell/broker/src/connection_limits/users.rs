@@ -29,7 +29,7 @@ pub(super) struct Users {
 #[derive(Debug, Default)]
 struct User {
     connections: usize,
-    /// Those of its newest connection.
+    /// Those of its newest login.
     groups: Vec<Box<str>>,
     team: Option<String>,
 }
@@ -53,10 +53,9 @@ impl Users {
         limits: Option<UserLimits>,
     ) -> Result<Arc<str>, Refusal> {
         self.follow(teams);
-        let team = teams.of_user(name, groups);
         if let Some(limits) = limits {
             self.check(name, limits)?;
-            if let Some(team) = team
+            if let Some(team) = teams.of_user(name, groups)
                 && let Some(most) = team.limit(TeamLimit::Connections)
                 && self.by_team.get(&team.name).map_or(0, |it| *it as u64) >= most
             {
@@ -70,14 +69,24 @@ impl Users {
         let name = Arc::<str>::from(name);
         let user = self.by_name.entry(Arc::clone(&name)).or_default();
         user.uncount(&mut self.by_team, user.connections);
-        (user.groups, user.team) = (groups.to_vec(), team.map(|it| it.name.clone()));
+        user.team = None;
         user.connections += 1;
-        user.count(&mut self.by_team);
         self.connections += 1;
         if user.connections > self.largest().map_or(0, |it| it.1) {
             self.largest = Some(Arc::clone(&name));
         }
+        self.set_groups(&name, groups, teams);
         Ok(name)
+    }
+
+    /// The user of a connection has a new token. Its connections follow it to another team, even beyond the limit.
+    pub(super) fn set_groups(&mut self, name: &str, groups: &[Box<str>], teams: &Arc<Teams>) {
+        self.follow(teams);
+        let user = self.by_name.get_mut(name).expect("it has entered");
+        user.uncount(&mut self.by_team, user.connections);
+        user.groups = groups.to_vec();
+        user.team = teams.of_user(name, groups).map(|it| it.name.clone());
+        user.count(&mut self.by_team);
     }
 
     pub(super) fn leave(&mut self, name: &str) {

@@ -70,7 +70,10 @@ pub(super) fn describe(layout: &Layout, moving: &[Place]) -> String {
     let left_mib = left_bytes as f64 / f64::from(1 << 20);
     let mut line = format!("moving {}: {left_mib:.1} MiB to copy", name_places(moving));
     if !down.is_empty() {
-        line += &format!("; down: {}", name_nodes(&Vec::from_iter(down)));
+        let down = name_nodes(&Vec::from_iter(down));
+        line += &format!(
+            "; down: {down} (if for long, run `cluster reassign --cancel`, and then this command again)"
+        );
     }
     let mut shortages = layout.plan(Goal::Assign(&[])).shortages;
     shortages.retain(|it| it.places.iter().any(|it| moving.binary_search(it).is_ok()));

@@ -77,17 +77,24 @@ pub fn decide(image: &Image, occasion: Occasion<'_>, request: &Request) -> Decis
 
 impl Decision {
     /// A refusal in its place, if it would take the image beyond `most_bytes` of memory.
-    /// Deletions always pass. Settings have a little more room, as a mode may stand in the way of a deletion.
+    /// Deletions always pass. Settings have a little more room, as a mode may stand in the way of a deletion. So have
+    /// subjects whose first word has little, so that one team's flood does not stop the others.
     #[must_use]
     pub fn within(self, most_bytes: usize, image: &Image, request: &Request) -> Self {
+        let margin = most_bytes / 16;
+        let has_little = || image.bytes_of_prefix(subject::first_word(request.value(0))) <= margin;
+        let values = self.records.iter().filter_map(|it| it.value.as_ref());
+        let bytes = image.bytes() + values.map(Bytes::len).sum::<usize>();
+        if self.records.is_empty() || bytes <= most_bytes {
+            return self;
+        }
         let room = match request.route.method {
+            "POST" if has_little() => most_bytes.saturating_add(margin),
             "POST" => most_bytes,
             "PUT" => most_bytes.saturating_add(most_bytes / 8),
             _ => return self,
         };
-        let values = self.records.iter().filter_map(|it| it.value.as_ref());
-        if self.records.is_empty() || image.bytes() + values.map(Bytes::len).sum::<usize>() <= room
-        {
+        if bytes <= room {
             return self;
         }
         let why = format!(

@@ -14,6 +14,14 @@ pub(crate) fn context_of(subject: &str) -> &str {
     split(subject).0
 }
 
+/// With its separator, and without the context: `ads.` of `:.prod:ads.clicks-value`.
+pub(crate) fn first_word(subject: &str) -> &str {
+    let mut words = split(subject)
+        .1
+        .split_inclusive(|it: char| !it.is_alphanumeric());
+    words.next().unwrap_or_default()
+}
+
 /// With an empty name it is the scope of a context's settings.
 pub(crate) fn join(context: &str, name: &str) -> String {
     match context {

@@ -93,6 +93,14 @@ impl Image {
         applied
     }
 
+    /// About what the versions take whose subjects have this first word. It looks at all versions.
+    pub(crate) fn bytes_of_prefix(&self, word: &str) -> usize {
+        let own = self
+            .all()
+            .filter(|it| subject::first_word(&it.subject) == word);
+        own.map(|it| VERSION_BYTES + it.definition.bytes()).sum()
+    }
+
     fn setting_bytes(&self, key: &Key) -> usize {
         let (scope, value_bytes) = match key {
             Key::Config(scope) => (scope, self.configs.get(scope).map(|it| it.bytes())),
