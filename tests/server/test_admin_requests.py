@@ -127,15 +127,18 @@ def test_ten_times_the_users_quotas_and_groups_take_no_more_requests(start_broke
 
 
 @pytest.mark.parametrize("answered", [0, 1])
-def test_apply_finishes_the_users_of_a_run_that_has_lost_its_connection(new_broker, monkeypatch, answered: int) -> None:
+def test_apply_names_the_users_of_a_run_that_has_lost_its_connection(new_broker, monkeypatch, answered: int) -> None:
     monkeypatch.setenv("SECRET", "s3cret")
     broker, users, answers = new_broker(), names("u", 3), iter(range(9))
     file = {"users": [{"name": it, "password-env": "SECRET"} for it in users]}
     with Meter(broker) as meter:
         broker.start()
         meter.loses = lambda _broker, key: key == ALTER_USER_SCRAM_CREDENTIALS and next(answers) == answered
-        apply(meter.bootstrap, file, status=1)
-        apply(meter.bootstrap, file)
+        said = command(meter.bootstrap, "apply", "-", input=json.dumps(file), status=1).stderr
+        assert f"may lack a mechanism: {', '.join(users)}." in said
+        advice = said.partition("exists with: ")[2].splitlines()[0]
+        for user in users:
+            output_of(meter.bootstrap, *advice.replace("USER", user).split(), input="s3cret\n")
         both = {"SCRAM-SHA-256": 8192, "SCRAM-SHA-512": 8192}
         exported = json_of(meter.bootstrap, "export", "--only=users")
         assert exported == {"users": [{"name": it, "mechanisms": both} for it in users]}

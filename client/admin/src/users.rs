@@ -36,10 +36,6 @@ pub const MECHANISMS: Words = Words {
     ],
 };
 
-/// The iterations of a user's first mechanism while [`store_passwords`] has not stored the others. A request takes one
-/// mechanism of a user, and nothing else would tell an interrupted run from a user who is to have only one.
-pub const UNFINISHED_ITERATIONS: u32 = DEFAULT_ITERATIONS - 1;
-
 described! {
     /// One way for a user to log in.
     #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -228,15 +224,10 @@ pub fn store_passwords(
     client: &mut Client,
     users: &[(&str, &BTreeMap<Word, u32>, &str)],
 ) -> Results {
-    let mut all = Vec::with_capacity(users.len());
+    let (mut firsts, mut rests) = (Vec::new(), Vec::new());
     for &(user, mechanisms, password) in users {
         let what = format!("set the password of user {}", plain(user));
-        let mut steps = Vec::from_iter(mechanisms.iter().map(|it| (*it.0, *it.1)));
-        if let [(first, iterations @ DEFAULT_ITERATIONS), _, ..] = steps.as_mut_slice() {
-            let last = (*first, std::mem::replace(iterations, UNFINISHED_ITERATIONS));
-            steps.push(last);
-        }
-        let edits = steps.into_iter().map(|(mechanism, iterations)| {
+        let mut edits = mechanisms.iter().map(|(&mechanism, &iterations)| {
             let new = Credential {
                 user: user.to_owned(),
                 mechanism,
@@ -244,9 +235,38 @@ pub fn store_passwords(
             };
             upsertion(&what, &new, password)
         });
-        all.push(edits.collect::<ClientResult<_>>()?);
+        firsts.push(Vec::from_iter(edits.next().transpose()?));
+        rests.push(edits.collect::<ClientResult<Vec<_>>>()?);
     }
-    alter(client, &all)
+    // A request whose answer is lost may have been carried out.
+    let firsts = alter(client, &firsts).map_err(|error| unfinished(error, &rests))?;
+    let refused = rests.iter_mut().zip(&firsts).filter(|it| it.1.is_err());
+    refused.for_each(|(edits, _)| edits.clear());
+    let lasts = alter(client, &rests).map_err(|error| unfinished(error, &rests))?;
+    let done = rests.iter_mut().zip(&lasts).filter(|it| it.1.is_ok());
+    done.for_each(|(edits, _)| edits.clear());
+    let lasts = lasts
+        .into_iter()
+        .map(|it| it.map_err(|error| unfinished(error, &rests)));
+    Ok(firsts
+        .into_iter()
+        .zip(lasts)
+        .map(|(first, last)| first.and(last))
+        .collect())
+}
+
+/// Adds to an error the users who have edits `left`. A later run can not tell them from users who are to have one mechanism.
+fn unfinished(error: ClientError, left: &[Vec<Edit>]) -> ClientError {
+    let users = left.iter().filter_map(|it| it.first());
+    let names = Vec::from_iter(users.map(|it| plain(&it.user).to_string()));
+    if names.is_empty() {
+        return error;
+    }
+    let all = "--mechanism SCRAM-SHA-256 --mechanism SCRAM-SHA-512";
+    ClientError::cannot("store all passwords", error).advising(format!(
+        ". These users may lack a mechanism: {}. Finish each that exists with: user set-password USER {all}",
+        names.join(", ")
+    ))
 }
 
 /// Removes credentials of different users.

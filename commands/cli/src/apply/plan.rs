@@ -216,12 +216,10 @@ impl Planner<'_> {
         let (none, mut has_unused_password) = (BTreeMap::new(), false);
         for (name, user) in &self.wanted.users {
             let old = self.current.users.get(name).unwrap_or(&none);
-            let is_unfinished = |it: &u32| *it == chronik_admin::users::UNFINISHED_ITERATIONS;
-            let is_new = old.is_empty() || old.values().any(is_unfinished);
             let usual = MECHANISMS
                 .names
                 .iter()
-                .filter(|it| is_new || old.contains_key(*it));
+                .filter(|it| old.is_empty() || old.contains_key(*it));
             let listed = user
                 .mechanisms
                 .clone()
@@ -232,7 +230,7 @@ impl Planner<'_> {
                 new.insert(
                     mechanism,
                     iterations
-                        .or_else(|| old.get(mechanism).copied().filter(|it| !is_unfinished(it)))
+                        .or_else(|| old.get(mechanism).copied())
                         .unwrap_or(DEFAULT_ITERATIONS),
                 );
             }
@@ -245,7 +243,7 @@ impl Planner<'_> {
             if new != *old || (self.args.set_passwords && !listed.is_empty()) {
                 self.plan
                     .replaced_passwords
-                    .extend((!is_new).then(|| name.clone()));
+                    .extend((!old.is_empty()).then(|| name.clone()));
                 self.plan
                     .changes
                     .push(Change::SetPassword(name.clone(), new));
