@@ -19,6 +19,9 @@ const CODECS: [CompressionArg; 3] = [
     CompressionArg::Zstd,
 ];
 
+/// Records by their partitions in the target.
+type ByPartition<'a> = BTreeMap<PartitionIndex, Vec<&'a mut RecordCopy>>;
+
 /// Copies records of one partition to one topic.
 #[derive(Debug)]
 pub struct Copier<'a> {
@@ -65,12 +68,54 @@ impl Copier<'_> {
     /// # Errors
     /// The last failure for which no record is to blame.
     pub fn copy(&self, client: &mut Client, records: Vec<&mut RecordCopy>) -> ClientResult<()> {
+        let mut by_partition = ByPartition::new();
+        self.assign(client, records, &mut by_partition)?;
+        self.copy_each(client, by_partition)
+    }
+
+    /// [`Self::copy`] for copiers that differ only in their originals. All partitions of the target share their requests.
+    pub(super) fn copy_together(
+        client: &mut Client,
+        all: Vec<(Self, Vec<&mut RecordCopy>)>,
+    ) -> ClientResult<()> {
+        let (mut by_partition, mut last) = (ByPartition::new(), None);
+        for (copier, records) in all {
+            copier.assign(client, records, &mut by_partition)?;
+            last = Some(copier);
+        }
+        let Some(copier) = last else {
+            return Ok(());
+        };
+        let mut writer = Writer::new(client, copier.to, WriteOptions::default())?;
+        let added = by_partition
+            .iter()
+            .try_for_each(|(partition, records)| copier.add(&mut writer, *partition, records));
+        let flushed = added.and_then(|()| writer.flush());
+        for batch in writer.take_written() {
+            let records = by_partition.get_mut(&PartitionIndex(batch.partition));
+            let records = records.expect("the batch was made of its records");
+            for it in records.drain(..batch.count.unsigned_abs() as usize) {
+                it.outcome = CopyOutcome::Written;
+            }
+        }
+        match flushed {
+            Err(error) if is_of_a_record(&error) => copier.copy_each(client, by_partition),
+            flushed => flushed,
+        }
+    }
+
+    /// Adds each record to its partition of the target.
+    fn assign<'a>(
+        &self,
+        client: &mut Client,
+        records: Vec<&'a mut RecordCopy>,
+        by_partition: &mut ByPartition<'a>,
+    ) -> ClientResult<()> {
         let options = WriteOptions {
             partition: self.kept_partition(client)?,
             ..WriteOptions::default()
         };
         let writer = Writer::new(client, self.to, options)?;
-        let mut by_partition: BTreeMap<PartitionIndex, Vec<&mut RecordCopy>> = BTreeMap::new();
         for it in records {
             let partition = writer.partition_of(&NewRecord {
                 key: it.record.view().key,
@@ -78,11 +123,35 @@ impl Copier<'_> {
             });
             by_partition.entry(partition).or_default().push(it);
         }
+        Ok(())
+    }
+
+    fn copy_each(&self, client: &mut Client, by_partition: ByPartition<'_>) -> ClientResult<()> {
         let mut outcome = Ok(());
         for (partition, mut records) in by_partition {
             outcome = self.copy_to(client, partition, &mut records).and(outcome);
         }
         outcome
+    }
+
+    fn add(
+        &self,
+        writer: &mut Writer<'_>,
+        partition: PartitionIndex,
+        records: &[&mut RecordCopy],
+    ) -> ClientResult<()> {
+        records
+            .iter()
+            .map(|it| it.record.view())
+            .try_for_each(|record| {
+                writer.add(&NewRecord {
+                    key: record.key,
+                    value: record.value,
+                    headers: &Vec::from_iter(record.headers.filter(|it| (self.keeps)(it))),
+                    partition: Some(partition),
+                    ..NewRecord::default()
+                })
+            })
     }
 
     /// Producers differ in their hashes, and all take the remainder by the number of partitions. So the partition of an
@@ -167,17 +236,7 @@ impl Copier<'_> {
             ..WriteOptions::default()
         };
         let mut writer = Writer::new(client, self.to, options)?;
-        let added = records
-            .iter()
-            .map(|it| it.record.view())
-            .try_for_each(|record| {
-                writer.add(&NewRecord {
-                    key: record.key,
-                    value: record.value,
-                    headers: &Vec::from_iter(record.headers.filter(|it| (self.keeps)(it))),
-                    ..NewRecord::default()
-                })
-            });
+        let added = self.add(&mut writer, partition, records);
         let flushed = added.and_then(|()| writer.flush());
         let written = writer.take_written().into_iter();
         *count += written

@@ -1,5 +1,6 @@
 //! Cancels records of a share group, or has waiting ones run now. Commands, the console and REST all do it here.
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use chronik_client::{Client, ClientError, ClientResult, described, list_offset};
@@ -10,7 +11,8 @@ use chronik_protocol::own::shares::MAX_SPANS;
 use serde::Serialize;
 
 use super::TopicSelection;
-use super::standings::{Place, span_at};
+use super::reads::Reads;
+use super::standings::{ALL_OFFSETS, Place, isolation_of, span_at};
 
 /// What is done to some records of a share group.
 #[derive(Debug, Clone)]
@@ -119,24 +121,26 @@ impl JobChange {
             JobAction::Cancel => "cancel",
             JobAction::RunNow => "run",
         };
+        let names = TopicSelection::resolve(client, &[TopicSelection { topic, partitions }])?;
+        let (group, topic) = (self.group.as_str(), &self.topic);
+        let places = Vec::from_iter(names.into_iter().map(|(_, index)| Place {
+            group,
+            topic,
+            index,
+            verb,
+        }));
+        let mut by_partition = BTreeMap::new();
+        match &self.jobs {
+            Jobs::At(_, all) => {
+                let span = (Offset(*all.start()), Offset(*all.end()).next());
+                for place in places {
+                    by_partition.insert(place.index, self.at(client, place, span)?);
+                }
+            }
+            Jobs::WithKey(key, _) => by_partition = self.with_key(client, &places, key)?,
+        }
         let mut rows = Vec::<ChangedJobs>::new();
-        for (_, index) in TopicSelection::resolve(client, &[TopicSelection { topic, partitions }])?
-        {
-            let (group, topic) = (self.group.as_str(), &self.topic);
-            let place = Place {
-                group,
-                topic,
-                index,
-                verb,
-            };
-            let mut outcomes = match &self.jobs {
-                Jobs::At(_, all) => self.at(
-                    client,
-                    place,
-                    (Offset(*all.start()), Offset(*all.end()).next()),
-                )?,
-                Jobs::WithKey(key, _) => self.with_key(client, place, key)?,
-            };
+        for (index, mut outcomes) in by_partition {
             outcomes.sort_unstable();
             outcomes.dedup_by(|next, last| {
                 let joins = (last.1, last.2) == (next.0, next.2);
@@ -209,27 +213,49 @@ impl JobChange {
     fn with_key(
         &self,
         client: &mut Client,
-        place: Place<'_>,
+        places: &[Place<'_>],
         key: &[u8],
-    ) -> ClientResult<Vec<Outcome>> {
-        let (mut all, mut found) = (place.look(client)?, Vec::new());
-        all.spans.retain(|it| !it.is_finished());
-        place.read(client, &all, &mut |record, standing| {
-            if record.key == Some(key) && standing != Standing::Finished {
-                found.push((record.offset, record.timestamp));
+    ) -> ClientResult<BTreeMap<PartitionIndex, Vec<Outcome>>> {
+        let whole = Vec::from_iter(places.iter().map(|it| (*it, vec![ALL_OFFSETS])));
+        let mut looks = Place::change_all(client, RecordAction::Look, &whole)?;
+        for (all, _) in &mut looks {
+            all.spans.retain(|it| !it.is_finished());
+        }
+        let (mut changes, mut chunks) = (Vec::new(), Vec::new());
+        let looked = Vec::from_iter(places.iter().zip(looks.iter().map(|it| &it.0)));
+        for alike in looked.chunk_by(|a, b| a.1.is_read_committed == b.1.is_read_committed) {
+            let planned = alike.iter().flat_map(|&(place, all)| {
+                all.spans
+                    .iter()
+                    .map(move |it| ((place.topic.clone(), place.index), it.start..it.end))
+            });
+            let mut reads = Reads::new(isolation_of(alike[0].1), planned);
+            for &(place, all) in alike {
+                let mut found = Vec::new();
+                place.read_from(client, &mut reads, all, &mut |record, standing| {
+                    if record.key == Some(key) && standing != Standing::Finished {
+                        found.push((record.offset, record.timestamp));
+                    }
+                })?;
+                for some in found.chunks(MAX_SPANS) {
+                    changes.push((
+                        *place,
+                        Vec::from_iter(some.iter().map(|it| (it.0, it.0.next()))),
+                    ));
+                    chunks.push((place.index, some.to_vec()));
+                }
             }
-        })?;
-        let mut outcomes = Vec::new();
-        for some in found.chunks(MAX_SPANS) {
-            let spans = Vec::from_iter(some.iter().map(|it| (it.0, it.0.next())));
-            let (before, is_repeat) =
-                place.change(client, self.asked(RecordAction::CancelFree), &spans)?;
-            outcomes.extend(some.iter().map(|&(offset, timestamp_ms)| {
+        }
+        let changed = Place::change_all(client, self.asked(RecordAction::CancelFree), &changes)?;
+        let mut outcomes = BTreeMap::<_, Vec<_>>::new();
+        for ((index, some), (before, is_repeat)) in chunks.into_iter().zip(changed) {
+            let of_records = some.into_iter().map(|(offset, timestamp_ms)| {
                 let standing = span_at(&before.spans, offset)
                     .map(|it| it.of((offset, timestamp_ms), Some(key), &before.parked));
                 let result = standing.map_or("deleted", |it| self.result(it, is_repeat));
                 (offset, offset.next(), result)
-            }));
+            });
+            outcomes.entry(index).or_default().extend(of_records);
         }
         Ok(outcomes)
     }

@@ -37,6 +37,8 @@ const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
 /// Copies are written once so many bytes of them wait.
 const PENDING_BYTES: usize = 1 << 20;
+/// Most partitions of one commit, which becomes one batch.
+const COMMITS_AT_ONCE: usize = 200;
 
 /// What is copied where.
 #[derive(Debug, Clone)]
@@ -99,8 +101,10 @@ struct Run<'a> {
     originals: Originals,
     pending: BTreeMap<Source, Vec<Pending>>,
     pending_bytes: usize,
-    /// The offsets of those that have left `pending` without a copy.
-    unwritten: Vec<Offset>,
+    /// The number of the piece that is being taken. A piece is what one read has brought.
+    piece: usize,
+    /// By piece, the offsets of those that have left `pending` without a copy.
+    unwritten: BTreeMap<usize, Vec<Offset>>,
     /// It ends the run, once the progress is stored.
     failure: Option<ClientError>,
     counts: BTreeMap<Source, Redriven>,
@@ -108,10 +112,21 @@ struct Run<'a> {
 
 /// A record that is not copied yet.
 struct Pending {
+    piece: usize,
     /// Of its dead letter, or else its own.
     offset: Offset,
     is_original: bool,
     copy: RecordCopy,
+}
+
+/// A partition of dead letters.
+struct Part {
+    index: PartitionIndex,
+    /// The offsets that are not read yet.
+    left: Range<Offset>,
+    taken: Taken,
+    /// From here on, no dead letter of the group is left.
+    since: Offset,
 }
 
 /// Reads the records that dead letters name.
@@ -210,7 +225,8 @@ impl<'a> Run<'a> {
             client,
             pending: BTreeMap::new(),
             pending_bytes: 0,
-            unwritten: Vec::new(),
+            piece: 0,
+            unwritten: BTreeMap::new(),
             failure: None,
             counts: BTreeMap::new(),
         })
@@ -234,62 +250,103 @@ impl<'a> Run<'a> {
                 Some(_) => continue,
                 None => {}
             }
-            wanted.push((index, offsets, taken));
+            wanted.extend((!offsets.is_empty()).then_some(Part {
+                index,
+                since: offsets.start,
+                left: offsets,
+                taken,
+            }));
         }
-        let planned = wanted.iter().map(|it| ((from.clone(), it.0), it.1.clone()));
+        let planned = wanted
+            .iter()
+            .map(|it| ((from.clone(), it.index), it.left.clone()));
         let mut reads = Reads::new(Isolation::ReadUncommitted, planned);
-        for (index, offsets, taken) in wanted {
-            self.take_partition(&mut reads, (from, index), offsets, taken)?;
+        while !wanted.is_empty() {
+            let (mut pieces, mut bytes, mut failure) = (Vec::new(), 0, None);
+            for part in &mut wanted {
+                match read_letters(
+                    self.client,
+                    &mut reads,
+                    (from, part.index),
+                    part.left.clone(),
+                ) {
+                    Ok((letters, behind)) => {
+                        bytes += letters.iter().map(OwnedRecord::size_bytes).sum::<usize>();
+                        part.left.start = behind;
+                        pieces.push(letters);
+                    }
+                    Err(error) => failure = Some(error),
+                }
+                // Partitions are taken in their order.
+                if failure.is_some() || !part.left.is_empty() || bytes >= PENDING_BYTES {
+                    break;
+                }
+            }
+            self.take_pieces(from, &mut wanted[..pieces.len()], &pieces)?;
+            failure.map_or(Ok(()), Err)?;
+            wanted.retain(|it| !it.left.is_empty());
         }
         Ok(())
     }
 
-    fn take_partition(
+    /// Takes the dead letters that were read last of each part: first all copies are written, then the progress is stored.
+    fn take_pieces(
         &mut self,
-        reads: &mut Reads,
-        (topic, index): (&TopicName, PartitionIndex),
-        offsets: Range<Offset>,
-        mut taken: Taken,
+        topic: &TopicName,
+        parts: &mut [Part],
+        pieces: &[Vec<OwnedRecord>],
     ) -> ClientResult<()> {
         let redrive = self.redrive;
-        // From `since` on, no dead letter of the group is left.
-        let (mut next, mut since) = (offsets.start, offsets.start);
-        while next < offsets.end {
-            let (letters, behind) =
-                read_letters(self.client, reads, (topic, index), next..offsets.end)?;
-            let open = letters.iter().map(OwnedRecord::view);
-            let open = open.filter(|it| redrive.from_beginning || !taken.contains(it.offset));
-            let origins = open.filter_map(|it| origin(&it, &redrive.group));
-            let is_wanted = |it: &TopicName| redrive.topic.as_ref().is_none_or(|only| only == it);
-            self.originals
-                .expect(origins.filter(|it| is_wanted(&it.0.0)));
-            for letter in letters.iter().map(OwnedRecord::view) {
-                let Some(origin) = origin(&letter, &redrive.group) else {
-                    continue;
-                };
-                let is_done = !redrive.from_beginning && taken.contains(letter.offset);
-                let has_room = taken.has_room_for(since);
-                if is_done || self.take(&letter, origin, has_room) {
-                    taken.add(since..letter.offset.next());
-                } else {
-                    since = letter.offset.next();
-                }
-            }
-            next = behind;
-            if taken.reaches(since) {
-                taken.add(since..next);
-            }
-            for offset in self.write_rest() {
-                taken.remove(offset);
-                since = since.max(offset.next());
-            }
-            let stored = match redrive.execute {
-                true => store(self.client, &redrive.group, (topic, index), &taken),
-                false => Ok(()),
-            };
-            self.failure.take().map_or(stored, Err)?;
+        let open = parts.iter().zip(pieces).flat_map(|(part, letters)| {
+            let all = letters.iter().map(OwnedRecord::view);
+            all.filter(move |it| redrive.from_beginning || !part.taken.contains(it.offset))
+        });
+        let origins = open.filter_map(|it| origin(&it, &redrive.group));
+        let is_wanted = |it: &TopicName| redrive.topic.as_ref().is_none_or(|only| only == it);
+        self.originals
+            .expect(origins.filter(|it| is_wanted(&it.0.0)));
+        for (piece, (part, letters)) in parts.iter_mut().zip(pieces).enumerate() {
+            self.piece = piece;
+            self.take_piece(part, letters);
         }
-        Ok(())
+        for (piece, offsets) in self.write_rest() {
+            let part = &mut parts[piece];
+            for offset in offsets {
+                part.taken.remove(offset);
+                part.since = part.since.max(offset.next());
+            }
+        }
+        let stored = match redrive.execute {
+            true => parts
+                .chunks(COMMITS_AT_ONCE)
+                .try_for_each(|some| store(self.client, &redrive.group, topic, some)),
+            false => Ok(()),
+        };
+        self.failure.take().map_or(stored, Err)
+    }
+
+    fn take_piece(&mut self, part: &mut Part, letters: &[OwnedRecord]) {
+        let (
+            redrive,
+            Part {
+                taken, since, left, ..
+            },
+        ) = (self.redrive, part);
+        for letter in letters.iter().map(OwnedRecord::view) {
+            let Some(origin) = origin(&letter, &redrive.group) else {
+                continue;
+            };
+            let is_done = !redrive.from_beginning && taken.contains(letter.offset);
+            let has_room = taken.has_room_for(*since);
+            if is_done || self.take(&letter, origin, has_room) {
+                taken.add(*since..letter.offset.next());
+            } else {
+                *since = letter.offset.next();
+            }
+        }
+        if taken.reaches(*since) {
+            taken.add(*since..left.start);
+        }
     }
 
     /// `false` if the dead letter is left, as all are after a failure.
@@ -362,6 +419,7 @@ impl<'a> Run<'a> {
     fn push(&mut self, source: Source, offset: Offset, (record, is_original): (OwnedRecord, bool)) {
         self.pending_bytes += record.size_bytes();
         self.pending.entry(source).or_default().push(Pending {
+            piece: self.piece,
             offset,
             is_original,
             copy: record.into(),
@@ -371,25 +429,35 @@ impl<'a> Run<'a> {
         }
     }
 
-    /// Returns the offsets of all records that have got no copy since the last call.
-    fn write_rest(&mut self) -> Vec<Offset> {
+    /// Returns, by piece, the offsets of all records that have got no copy since the last call.
+    fn write_rest(&mut self) -> BTreeMap<usize, Vec<Offset>> {
         self.write();
         std::mem::take(&mut self.unwritten)
     }
 
     fn write(&mut self) {
         self.pending_bytes = 0;
-        for (source, mut records) in std::mem::take(&mut self.pending) {
+        let (redrive, mut pending) = (self.redrive, std::mem::take(&mut self.pending));
+        let mut by_target = BTreeMap::<_, Vec<_>>::new();
+        for (source, records) in &mut pending {
             let copier = Copier {
                 from: (&source.0, PartitionIndex(source.1)),
-                to: self.redrive.to.as_ref().unwrap_or(&source.0),
+                to: redrive.to.as_ref().unwrap_or(&source.0),
                 keeps: is_own_header,
                 deadline: None,
             };
-            if self.redrive.execute && self.failure.is_none() {
-                let copies = records.iter_mut().map(|it| &mut it.copy);
-                self.failure = copier.copy(self.client, copies.collect()).err();
+            let copies = Vec::from_iter(records.iter_mut().map(|it| &mut it.copy));
+            by_target
+                .entry(copier.to)
+                .or_default()
+                .push((copier, copies));
+        }
+        for all in by_target.into_values() {
+            if redrive.execute && self.failure.is_none() {
+                self.failure = Copier::copy_together(self.client, all).err();
             }
+        }
+        for (source, records) in pending {
             for it in records {
                 self.count(&source, it);
             }
@@ -402,9 +470,16 @@ impl<'a> Run<'a> {
         match pending.copy.outcome {
             CopyOutcome::Refused(error) => {
                 (counts.refused, counts.refusal) = (counts.refused + 1, Some(error.to_string()));
-                self.unwritten.push(pending.offset);
+                self.unwritten
+                    .entry(pending.piece)
+                    .or_default()
+                    .push(pending.offset);
             }
-            CopyOutcome::Unwritten if execute => self.unwritten.push(pending.offset),
+            CopyOutcome::Unwritten if execute => self
+                .unwritten
+                .entry(pending.piece)
+                .or_default()
+                .push(pending.offset),
             CopyOutcome::Unwritten | CopyOutcome::Written => match pending.is_original {
                 true => counts.originals += 1,
                 false => counts.copies += 1,
@@ -479,24 +554,23 @@ fn progress_group(group: &str) -> String {
     format!("{group}.redrive")
 }
 
-/// Commits what is taken of a partition of dead letters.
-fn store(
-    client: &mut Client,
-    group: &str,
-    (topic, index): (&TopicName, PartitionIndex),
-    taken: &Taken,
-) -> ClientResult<()> {
-    let place = CommittedOffset {
+/// Commits what is taken of partitions of dead letters.
+fn store(client: &mut Client, group: &str, topic: &TopicName, parts: &[Part]) -> ClientResult<()> {
+    let places = Vec::from_iter(parts.iter().map(|it| CommittedOffset {
         topic: topic.to_string(),
-        partition: index.0,
-        offset: taken.first_left().0,
-        metadata: taken.metadata(),
-    };
+        partition: it.index.0,
+        offset: it.taken.first_left().0,
+        metadata: it.taken.metadata(),
+    }));
     let group = progress_group(group);
-    let call = calls::commit_offsets_for_good(&group, &[place]);
+    let call = calls::commit_offsets_for_good(&group, &places);
     let failed = call_coordinator(client, &group, &call, Vec::clone)?;
     let what = format!("store what is redriven in group {group}");
-    check(failed.first().copied().unwrap_or(0), None, what)
+    check(
+        failed.into_iter().find(|it| *it != 0).unwrap_or(0),
+        None,
+        what,
+    )
 }
 
 /// The topic that the settings of a group name for its dead letters.

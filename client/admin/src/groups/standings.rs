@@ -2,18 +2,19 @@
 
 use std::cell::Cell;
 
-use chronik_client::{Client, ClientError, ClientResult, Isolation, list_offset, now_ms};
+use chronik_client::{Client, ClientError, ClientResult, InFlight, Isolation, list_offset, now_ms};
 use chronik_client_core::calls::EARLIEST;
 use chronik_model::batch::{OwnedRecord, RecordView};
 use chronik_model::share_change::{RecordAction, Standing, StandingSpan};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use chronik_protocol::ApiKey;
-use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::shares::{
     CancelRequest, ChangeRequest, ChangeResponse, Field, Standings,
 };
+use chronik_protocol::own::{OwnRequest, OwnResponse};
 
 use super::read_as;
+use super::reads::Reads;
 
 /// One partition as one share group sees it.
 #[derive(Debug, Clone, Copy)]
@@ -25,11 +26,16 @@ pub(super) struct Place<'a> {
     pub(super) verb: &'static str,
 }
 
+/// Offsets from a first one to an end.
+pub(super) type Spans = Vec<(Offset, Offset)>;
+
+/// The span of a whole partition.
+pub(super) const ALL_OFFSETS: (Offset, Offset) = (Offset::ZERO, Offset(i64::MAX));
+
 impl Place<'_> {
     /// All its offsets.
     pub(super) fn look(&self, client: &mut Client) -> ClientResult<Standings> {
-        let all = [(Offset::ZERO, Offset(i64::MAX))];
-        Ok(self.change(client, RecordAction::Look, &all)?.0)
+        Ok(self.change(client, RecordAction::Look, &[ALL_OFFSETS])?.0)
     }
 
     /// Returns how the offsets stood before, and whether an earlier attempt of this call may have changed them.
@@ -39,6 +45,43 @@ impl Place<'_> {
         action: RecordAction,
         spans: &[(Offset, Offset)],
     ) -> ClientResult<(Standings, bool)> {
+        let (request, has_asked) = (self.request(action, spans), Cell::new(false));
+        let ask = |client: &mut Client, leader| {
+            let is_repeat = has_asked.replace(true) && action != RecordAction::Look;
+            Ok((self.standings(client.call(leader, &request))?, is_repeat))
+        };
+        client.ask_leader(self.topic, self.index, ClientError::may_pass, ask)
+    }
+
+    /// [`Self::change`] for each, with all requests under way together. One that fails for a passing reason is repeated alone.
+    pub(super) fn change_all(
+        client: &mut Client,
+        action: RecordAction,
+        all: &[(Self, Spans)],
+    ) -> ClientResult<Vec<(Standings, bool)>> {
+        let routed = client.route(Vec::from_iter(
+            all.iter().map(|it| (it.0.topic.clone(), it.0.index)),
+        ))?;
+        let requests = all
+            .iter()
+            .map(|(place, spans)| place.request(action, spans));
+        let calls = Vec::from_iter(routed.into_iter().map(|it| it.1).zip(requests));
+        let answers = all.iter().zip(client.call_all(&calls, InFlight::READS));
+        let changed = answers.map(|((place, spans), answer)| match place.standings(answer) {
+            Err(error) if error.is_transient() || error.may_pass() => {
+                let (before, _) = place.change(client, action, spans)?;
+                Ok((before, action != RecordAction::Look))
+            }
+            before => Ok((before?, false)),
+        });
+        changed.collect()
+    }
+
+    fn request(
+        &self,
+        action: RecordAction,
+        spans: &[(Offset, Offset)],
+    ) -> OwnRequest<{ ApiKey::ChangeRecords.code() }> {
         let request = ChangeRequest {
             group: self.group.to_owned(),
             topic: self.topic.to_string(),
@@ -46,19 +89,15 @@ impl Place<'_> {
             action,
             spans: spans.to_vec(),
         };
-        let request = OwnRequest::<{ ApiKey::ChangeRecords.code() }>(request.encode());
-        let has_asked = Cell::new(false);
-        let ask = |client: &mut Client, leader| {
-            let is_repeat = has_asked.replace(true) && action != RecordAction::Look;
-            let answer = match super::if_served(client.call(leader, &request))? {
-                Some(it) => {
-                    ChangeResponse::decode(&it.0).unwrap_or(Err(ErrorCode::UnknownServerError))
-                }
-                None => Err(ErrorCode::UnsupportedVersion),
-            };
-            Ok((answer.map_err(|code| self.refusal(code))?, is_repeat))
+        OwnRequest(request.encode())
+    }
+
+    fn standings(&self, response: ClientResult<OwnResponse>) -> ClientResult<Standings> {
+        let answer = match super::if_served(response)? {
+            Some(it) => ChangeResponse::decode(&it.0).unwrap_or(Err(ErrorCode::UnknownServerError)),
+            None => Err(ErrorCode::UnsupportedVersion),
         };
-        client.ask_leader(self.topic, self.index, ClientError::may_pass, ask)
+        answer.map_err(|code| self.refusal(code))
     }
 
     /// Cancels offsets at feature version 3, where the leader does not say how they stood.
@@ -94,11 +133,20 @@ impl Place<'_> {
         standings: &Standings,
         see: &mut dyn FnMut(&RecordView<'_>, Standing),
     ) -> ClientResult<()> {
+        let reads = &mut Reads::new(isolation_of(standings), []);
+        self.read_from(client, reads, standings, see)
+    }
+
+    /// [`Self::read`] for one of several partitions. `reads` has the [`isolation_of`] the standings.
+    pub(super) fn read_from(
+        &self,
+        client: &mut Client,
+        reads: &mut Reads,
+        standings: &Standings,
+        see: &mut dyn FnMut(&RecordView<'_>, Standing),
+    ) -> ClientResult<()> {
         let (spans, began_ms, mut next) = (&standings.spans, now_ms(), Offset::ZERO);
-        let mut isolation = match standings.is_read_committed {
-            true => Isolation::ReadCommitted,
-            false => Isolation::ReadUncommitted,
-        };
+        let mut isolation = isolation_of(standings);
         while let Some(span) = spans.get(spans.partition_point(|it| it.end <= next)) {
             if u128::from(now_ms().abs_diff(began_ms)) > client.timeout().as_millis() {
                 let what = format!("read the jobs of {} [{}]", self.topic, self.index.0);
@@ -106,9 +154,11 @@ impl Place<'_> {
                 return Err(error.advising(". Raise --timeout"));
             }
             let from = next.max(span.start);
-            let Some((records, behind)) =
-                read_as(client, (self.topic, self.index), from, isolation)?
-            else {
+            let read = match isolation == isolation_of(standings) {
+                true => reads.read(client, (self.topic, self.index), from),
+                false => read_as(client, (self.topic, self.index), from, isolation),
+            };
+            let Some((records, behind)) = read? else {
                 // Retention has passed it, or a transaction is open there. Jobs may lie behind that.
                 next = list_offset(client, self.topic, self.index, EARLIEST)?;
                 match (next <= from, isolation) {
@@ -142,6 +192,14 @@ impl Place<'_> {
             }
             None => ClientError::refused(what, code.code(), None),
         }
+    }
+}
+
+/// How the group reads.
+pub(super) const fn isolation_of(standings: &Standings) -> Isolation {
+    match standings.is_read_committed {
+        true => Isolation::ReadCommitted,
+        false => Isolation::ReadUncommitted,
     }
 }
 

@@ -2,17 +2,38 @@
 
 use std::ops::Range;
 
-use chronik_client::{Client, ClientError, ClientResult, Isolation, LogMark, check, list_offsets};
+use chronik_client::{
+    Client, ClientError, ClientResult, InFlight, Isolation, LogMark, check, list_offsets,
+};
 use chronik_client_core::calls::EARLIEST;
 use chronik_model::{ErrorCode, GivenUpSpans, Offset, PartitionIndex};
 use chronik_protocol::ApiKey;
-use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::shares::{CancelRequest, Field};
+use chronik_protocol::own::{OwnRequest, OwnResponse};
 
-use super::{Run, Source};
+use super::{PENDING_BYTES, Run, Source};
 use crate::groups::reads::Reads;
 use crate::groups::shared::setting;
 use crate::groups::{Committed, Stored};
+
+/// Most reads whose copies are written together.
+const MAX_PIECES: usize = 1_000;
+
+/// The reads whose originals are not cancelled yet.
+struct Pieces {
+    reads: Reads,
+    open: Vec<Piece>,
+    /// Of their records.
+    bytes: usize,
+}
+
+/// What one read has brought.
+struct Piece {
+    source: Source,
+    offsets: Range<Offset>,
+    /// Those of them that are not copied.
+    left: Vec<Offset>,
+}
 
 impl Run<'_> {
     /// Takes those of all partitions, which come with their start offsets.
@@ -44,29 +65,42 @@ impl Run<'_> {
             let log_start = log_starts[name];
             (kept.spans.iter()).map(move |it| (name.clone(), it.0.max(log_start)..it.1))
         });
-        let mut reads = Reads::new(isolation, planned);
-        for (name, start, kept) in &wanted {
-            let source = (name.0.clone(), name.1.0);
-            self.take_given_up(&mut reads, &source, (log_starts[name], *start), kept)?;
-        }
-        Ok(())
+        let mut pieces = Pieces {
+            reads: Reads::new(isolation, planned),
+            open: Vec::new(),
+            bytes: 0,
+        };
+        // Whoever may not cancel would copy the same records in each run. An empty span is refused only after that check.
+        let empty = wanted
+            .iter()
+            .map(|(name, start, _)| ((name.0.clone(), name.1.0), *start..*start));
+        let empty = Vec::from_iter(empty);
+        let allowed = self.forget(&empty);
+        let mut all = wanted.iter().zip(&empty).enumerate();
+        let taken =
+            all.try_for_each(
+                |(at, ((name, start, kept), (source, _)))| match allowed.get(at) {
+                    Some(Err(error)) if error.code() != Some(ErrorCode::InvalidRequest) => {
+                        Err(error.clone())
+                    }
+                    Some(_) | None => {
+                        self.take_given_up(&mut pieces, source, (log_starts[name], *start), kept)
+                    }
+                },
+            );
+        let settled = self.settle(&mut pieces);
+        taken.and(settled)
     }
 
     /// Takes those of one partition, in which the group has finished all records below `start`.
     fn take_given_up(
         &mut self,
-        reads: &mut Reads,
+        pieces: &mut Pieces,
         source: &Source,
         (log_start, start): (Offset, Offset),
         kept: &GivenUpSpans,
     ) -> ClientResult<()> {
         let redrive = self.redrive;
-        // Whoever may not cancel would copy the same records in each run. An empty span is refused only after that check.
-        if let Err(error) = self.forget(source, start..start)
-            && error.code() != Some(ErrorCode::InvalidRequest)
-        {
-            return Err(error);
-        }
         for &(first, end) in &kept.spans {
             let first = first.max(log_start).min(end);
             let exact = kept.exact_from.clamp(first, end);
@@ -78,8 +112,8 @@ impl Run<'_> {
             if copied < exact {
                 self.counts_of(source).mixed += exact.0.abs_diff(copied.0);
             }
-            self.take_span(source, first..copied, reads)?;
-            self.take_span(source, exact..end, reads)?;
+            self.take_span(source, first..copied, pieces)?;
+            self.take_span(source, exact..end, pieces)?;
         }
         Ok(())
     }
@@ -88,15 +122,16 @@ impl Run<'_> {
         &mut self,
         source: &Source,
         mut span: Range<Offset>,
-        reads: &mut Reads,
+        pieces: &mut Pieces,
     ) -> ClientResult<()> {
         let (redrive, place) = (self.redrive, (&source.0, PartitionIndex(source.1)));
         while !span.is_empty() {
-            let Some((records, behind)) = reads.read(self.client, place, span.start)? else {
+            let Some((records, behind)) = pieces.reads.read(self.client, place, span.start)? else {
                 self.counts_of(source).missing += span.end.0.abs_diff(span.start.0);
                 return Ok(());
             };
             let (read, mut left) = (span.start..behind.min(span.end), Vec::new());
+            self.piece = pieces.open.len();
             for record in records
                 .into_iter()
                 .filter(|it| read.contains(&it.view().offset))
@@ -109,42 +144,103 @@ impl Run<'_> {
                     self.counts_of(source).later += 1;
                     left.push(offset);
                 } else {
+                    pieces.bytes += record.size_bytes();
                     self.push(source.clone(), offset, (record, true));
                 }
             }
-            left.extend(self.write_rest());
-            left.sort_unstable();
-            for end in left.into_iter().chain([read.end]) {
-                if span.start < end {
-                    self.forget(source, span.start..end)?;
-                }
-                span.start = end.next().min(read.end);
+            span.start = read.end;
+            pieces.open.push(Piece {
+                source: source.clone(),
+                offsets: read,
+                left,
+            });
+            if pieces.bytes >= PENDING_BYTES || pieces.open.len() >= MAX_PIECES {
+                self.settle(pieces)?;
             }
-            self.failure.take().map_or(Ok(()), Err)?;
         }
         Ok(())
     }
 
-    /// Cancels the originals, so that no later run copies them.
-    fn forget(&mut self, (topic, partition): &Source, span: Range<Offset>) -> ClientResult<()> {
-        if !self.redrive.execute {
-            return Ok(());
+    /// Writes the copies of all pieces, and only then cancels their originals.
+    fn settle(&mut self, pieces: &mut Pieces) -> ClientResult<()> {
+        let (mut unwritten, mut copied) = (self.write_rest(), Vec::new());
+        pieces.bytes = 0;
+        for (at, mut piece) in std::mem::take(&mut pieces.open).into_iter().enumerate() {
+            piece.left.extend(unwritten.remove(&at).unwrap_or_default());
+            piece.left.sort_unstable();
+            let mut start = piece.offsets.start;
+            for end in piece.left.into_iter().chain([piece.offsets.end]) {
+                if start < end {
+                    copied.push((piece.source.clone(), start..end));
+                }
+                start = end.next();
+            }
         }
-        let request = CancelRequest {
-            group: self.redrive.group.clone(),
-            topic: topic.to_string(),
-            partition: *partition,
-            start: span.start,
-            end: span.end,
-        };
-        let what = format!("store what is redriven of {topic} [{partition}]");
-        let request = OwnRequest::<{ ApiKey::CancelRecords.code() }>(request.encode());
-        let ask = |client: &mut Client, leader| {
-            let answer = client.call(leader, &request)?;
-            let code = ErrorCode::decode(&answer.0).unwrap_or(ErrorCode::UnknownServerError);
-            check(code.code(), None, &what)
-        };
-        let index = PartitionIndex(*partition);
-        (self.client).ask_leader(topic, index, ClientError::may_pass, ask)
+        self.forget(&copied)
+            .into_iter()
+            .collect::<ClientResult<()>>()?;
+        self.failure.take().map_or(Ok(()), Err)
     }
+
+    /// Cancels originals, so that no later run copies them. All requests are under way together. One that fails for a passing
+    /// reason is repeated alone. Without `execute` there are no results.
+    fn forget(&mut self, spans: &[(Source, Range<Offset>)]) -> Vec<ClientResult<()>> {
+        if !self.redrive.execute {
+            return Vec::new();
+        }
+        let (group, client) = (&self.redrive.group, &mut *self.client);
+        let request = |((topic, partition), span): &(Source, Range<Offset>)| {
+            let request = CancelRequest {
+                group: group.clone(),
+                topic: topic.to_string(),
+                partition: *partition,
+                start: span.start,
+                end: span.end,
+            };
+            OwnRequest::<{ ApiKey::CancelRecords.code() }>(request.encode())
+        };
+        let names = spans
+            .iter()
+            .map(|(it, _)| (it.0.clone(), PartitionIndex(it.1)));
+        let routed = client.route(names.collect()).unwrap_or_default();
+        let calls = Vec::from_iter(
+            routed
+                .into_iter()
+                .map(|it| it.1)
+                .zip(spans.iter().map(request)),
+        );
+        let mut answers = client.call_all(&calls, InFlight::READS).into_iter();
+        let (mut results, mut is_stuck) = (Vec::new(), false);
+        for span in spans {
+            let (topic, partition) = &span.0;
+            let outcome = |answer: OwnResponse| {
+                let code = ErrorCode::decode(&answer.0).unwrap_or(ErrorCode::UnknownServerError);
+                check(
+                    code.code(),
+                    None,
+                    format!("store what is redriven of {topic} [{partition}]"),
+                )
+            };
+            let first = answers.next().map(|it| it.and_then(outcome));
+            let first = first.filter(|it| !it.as_ref().is_err_and(may_pass));
+            let ask = |client: &mut Client, leader| outcome(client.call(leader, &request(span))?);
+            let index = PartitionIndex(*partition);
+            let result = match first {
+                Some(result) => result,
+                // Patience runs out only once.
+                None if is_stuck => Err(ClientError::cannot(
+                    "store what is redriven",
+                    "a leader is missing",
+                )),
+                None => client.ask_leader(topic, index, ClientError::may_pass, ask),
+            };
+            is_stuck |= result.as_ref().is_err_and(may_pass);
+            results.push(result);
+        }
+        results
+    }
+}
+
+fn may_pass(error: &ClientError) -> bool {
+    error.is_transient() || error.may_pass()
 }
