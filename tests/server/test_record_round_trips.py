@@ -25,8 +25,7 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.own_hardware]
 
 RECORDS = int(os.environ.get("CHRONIK_RECORDS", "8000"))
 OFFSET_FOR_LEADER_EPOCH = 23
-RESTORE = 10_006
-# A backup also reads settings, groups and rules, for which kcat has no equal.
+# Some commands also read settings and groups, for which kcat has no equal.
 OF_LOGS = (wire.FETCH, wire.LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH)
 
 
@@ -155,13 +154,16 @@ def test_produce_from_a_pipe(far: Far, compare: Compare, topic: str, partitions:
 
 
 def test_backup_and_restore(far: Far, filled: Filled, compare: Compare, tmp_path: Path):
+    for group, *kind in (["readers"], ["workers", "--share"], ["more-workers", "--share"]):
+        reset = ("group", "reset-offsets", f"{filled.topic}-{group}", *kind, "--topic", filled.topic)
+        output_of(far.meter.bootstrap, *reset, "--to-earliest", "--execute")
     create = ("backup", "create", tmp_path, "--topic", filled.topic)
-    compare(far.run(*create)[0], filled.reading, *OF_LOGS)
-    compare(far.run(*create)[0], filled.reading, *OF_LOGS)
+    compare(far.run(*create)[0], filled.reading)
+    compare(far.run(*create)[0], filled.reading)
     counts, _ = far.run("backup", "restore", tmp_path, "--as", f"copy-{filled.topic}")
     printed = output_of(far.meter.bootstrap, "consume", f"copy-{filled.topic}", "-b", "-e", "-f", "value")
     assert sorted(printed.splitlines()) == values(far.lines())
-    compare(counts, far.kcat_writes(f"copy-{filled.topic}", "-K", ":"), RESTORE, has_records=False)
+    compare(counts, far.kcat_writes(f"copy-{filled.topic}", "-K", ":"), has_records=False)
 
 
 def test_a_backup_of_ten_times_the_partitions_has_no_more_round_trips(far: Far, topic: str, tmp_path: Path):
@@ -283,3 +285,29 @@ def test_search_with_an_index(far: Far, filled: Filled, compare: Compare):
     assert len(printed.splitlines()) == 2
     output_of(far.meter.bootstrap, "config", "delete", "--topic", filled.topic, *INDEXED)
     compare(counts, filled.reading)
+
+
+@pytest.mark.parametrize("partitions", [24, 240])
+def test_redrive_and_cancel_change_partitions_together(far: Far, topic: str, partitions: int):
+    """Each partition has one job, and each partition of the dead letters names one."""
+    at, letters = far.meter.bootstrap, f"{topic}-letters"
+    for name in (topic, letters):
+        create_topic(at, name, partitions)
+    output_of(at, "group", "reset-offsets", topic, "--share", "--topic", topic, "--to-earliest", "--execute")
+    producer = Producer({"bootstrap.servers": at})
+    for index in range(partitions):
+        place = {"group": topic, "topic": topic, "partition": index, "offset": 0}
+        producer.produce(topic, key="job", value=str(index), partition=index)
+        producer.produce(letters, partition=index, headers={f"__dlq.errors.{k}": str(v) for k, v in place.items()})
+    assert producer.flush(PATIENCE_S) == 0
+    redrive = ("group", "redrive", topic, "--from", letters, "--execute", "-o", "json")
+    redriven, printed = far.run(*redrive)
+    assert [it["originals"] for it in json.loads(printed)] == [1] * partitions
+    assert not any(it["originals"] for it in json.loads(output_of(at, *redrive)))
+    cancelled, printed = far.run("group", "cancel", topic, "--topic", topic, "--key", "job", "--execute", "-o", "json")
+    rows = [(it["partition"], it["first"], it["last"], it["result"]) for it in json.loads(printed)]
+    assert rows == [(index, 0, 1, "cancelled") for index in range(partitions)]
+    reading = far.kcat("-C", "-t", topic, "-e").round_trips()
+    assert cancelled.round_trips() <= 2 * reading
+    assert redriven.round_trips(*OF_LOGS, wire.PRODUCE, wire.OFFSET_COMMIT) <= 2 * reading
+    output_of(at, "group", "delete", topic)

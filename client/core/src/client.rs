@@ -214,6 +214,22 @@ impl<T: Transport> KafkaClient<T> {
         Ok(())
     }
 
+    /// Keeps the brokers of a Metadata that the caller has sent itself.
+    pub fn note_brokers(&self, brokers: Brokers) {
+        self.routes.borrow_mut().brokers = Arc::new(brokers);
+    }
+
+    /// Keeps the leaders of topics that the caller has just been told.
+    pub fn note_topics(&self, told: &[Topic]) {
+        let topics = &mut self.routes.borrow_mut().topics;
+        for topic in told
+            .iter()
+            .filter(|it| it.error_code == ErrorCode::None.code())
+        {
+            remember(topics, topic.name.clone(), topic.clone());
+        }
+    }
+
     /// The leader of a partition, if it is in memory. Unlike [`Self::topic`], this does not copy all partitions.
     pub fn known_leader(&self, name: &TopicName, index: PartitionIndex) -> Option<NodeId> {
         self.routes

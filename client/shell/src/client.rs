@@ -38,6 +38,14 @@ impl Client {
         Self(KafkaClient::new(sockets))
     }
 
+    /// The same client, whose first connection also serves the broker with that address. It is not for `acks=0`: another request
+    /// could meet the refusal of such a write, and hide it.
+    #[must_use]
+    pub fn sharing_first_connection(self) -> Self {
+        self.0.transport().shares_first.set(true);
+        self
+    }
+
     /// How it gets in.
     #[must_use]
     pub const fn login(&self) -> &Login {
@@ -84,12 +92,27 @@ impl Client {
         calls: &[(Target, C)],
         most: InFlight,
     ) -> Vec<ClientResult<C::Answer>> {
-        let pending = Vec::from_iter(calls.iter().map(|it| PendingCall::new(&it.1, read_body)));
-        let exchanges =
-            (calls.iter().zip(&pending)).map(|(it, call)| (&it.0, call as &dyn Exchange));
-        let outcomes = self.exchange_all(&Vec::from_iter(exchanges), most);
-        let answers = outcomes.into_iter().zip(pending);
-        Vec::from_iter(answers.map(|(outcome, call)| outcome.map(|()| call.into_answer())))
+        let pending = pending(calls);
+        let outcomes = self.exchange_all(&Vec::from_iter(exchanges(calls, &pending)), most);
+        answers(pending, &mut outcomes.into_iter())
+    }
+
+    /// [`Self::call_all`] for reads of three kinds. A target carries out those of each list before those of the next.
+    pub fn call_in_order<A: Call, B: Call, C: Call>(
+        &mut self,
+        first: &[(Target, A)],
+        second: &[(Target, B)],
+        third: &[(Target, C)],
+    ) -> (Answers<A>, Answers<B>, Answers<C>) {
+        let (a, b, c) = (pending(first), pending(second), pending(third));
+        let all = exchanges(first, &a).chain(exchanges(second, &b));
+        let all = Vec::from_iter(all.chain(exchanges(third, &c)));
+        let outcomes = &mut self.exchange_all(&all, InFlight::READS).into_iter();
+        (
+            answers(a, outcomes),
+            answers(b, outcomes),
+            answers(c, outcomes),
+        )
     }
 
     /// Calls again for up to [`Self::timeout`] while the outcome `is_retriable`, and looks for the target anew each time.
@@ -140,6 +163,22 @@ impl Client {
     /// Those of [`Self::call`].
     pub fn brokers(&mut self) -> ClientResult<BTreeMap<NodeId, BrokerAddress>> {
         Ok(block_on(self.0.metadata(Some(&[]), IfMissing::Fail))?.brokers)
+    }
+
+    /// The brokers that the cluster has named last. It asks nothing.
+    #[must_use]
+    pub fn known_brokers(&self) -> BTreeMap<NodeId, BrokerAddress> {
+        BTreeMap::clone(&self.0.known_brokers())
+    }
+
+    /// See [`KafkaClient::note_brokers`].
+    pub fn note_brokers(&mut self, brokers: BTreeMap<NodeId, BrokerAddress>) {
+        self.0.note_brokers(brokers);
+    }
+
+    /// See [`KafkaClient::note_topics`].
+    pub fn note_topics(&mut self, topics: &[Topic]) {
+        self.0.note_topics(topics);
     }
 
     /// The status that any broker makes; `None` from one that has none.
@@ -371,6 +410,30 @@ impl Client {
     ) -> ClientResult<()> {
         block_on(self.0.on_connection(target, async |it| work(&mut it.1)))
     }
+}
+
+/// What has come of each call of a list.
+type Answers<C> = Vec<ClientResult<<C as Call>::Answer>>;
+
+fn pending<C: Call>(calls: &[(Target, C)]) -> Vec<PendingCall<'_, C>> {
+    Vec::from_iter(calls.iter().map(|it| PendingCall::new(&it.1, read_body)))
+}
+
+fn exchanges<'a, C: Call>(
+    calls: &'a [(Target, C)],
+    pending: &'a [PendingCall<'_, C>],
+) -> std::vec::IntoIter<(&'a Target, &'a dyn Exchange)> {
+    let all = calls.iter().zip(pending);
+    Vec::from_iter(all.map(|(it, call)| (&it.0, call as &dyn Exchange))).into_iter()
+}
+
+/// Takes one outcome for each call.
+fn answers<C: Call>(
+    pending: Vec<PendingCall<'_, C>>,
+    outcomes: &mut impl Iterator<Item = ClientResult<()>>,
+) -> Answers<C> {
+    let all = pending.into_iter().zip(outcomes);
+    Vec::from_iter(all.map(|(call, outcome)| outcome.map(|()| call.into_answer())))
 }
 
 fn no_such_topic(name: &TopicName) -> ClientError {

@@ -19,6 +19,8 @@ pub(crate) struct Sockets {
     pub(crate) bootstrap: Vec<BrokerAddress>,
     pub(crate) login: Login,
     pub(crate) timeout: Duration,
+    /// Whether the connection for any broker also serves the broker with its address.
+    pub(crate) shares_first: Cell<bool>,
     /// The one for any broker has no node.
     kept: RefCell<BTreeMap<Option<NodeId>, Box<Connection>>>,
     /// Whether the last call has found a connection there.
@@ -32,6 +34,7 @@ impl Sockets {
             bootstrap,
             login,
             timeout,
+            shares_first: Cell::default(),
             kept: RefCell::default(),
             was_kept: Cell::default(),
             began: system::now(),
@@ -64,14 +67,18 @@ impl Transport for Sockets {
         let mut kept = self.kept.borrow_mut();
         // Brokers that have moved are connected to anew.
         kept.retain(|node, it| node.is_none_or(|node| brokers.get(&node) == Some(it.address())));
-        self.was_kept.set(kept.contains_key(&node));
-        let reused = kept.remove(&node).map(|it| it.reuse()).transpose()?;
+        let first = kept.get(&None).filter(|_| self.shares_first.get());
+        let is_first =
+            |node: &NodeId| first.is_some_and(|it| brokers.get(node) == Some(it.address()));
+        let place = node.filter(|it| kept.contains_key(&node) || !is_first(it));
+        self.was_kept.set(kept.contains_key(&place));
+        let reused = kept.remove(&place).map(|it| it.reuse()).transpose()?;
         let connection = match (reused.flatten(), node) {
             (Some(connection), _) => connection,
             (None, Some(node)) => Connection::open(&brokers[&node], &self.login, self.timeout)?,
             (None, None) => self.open_any(brokers)?,
         };
-        Ok((node, Box::new(connection)))
+        Ok((place, Box::new(connection)))
     }
 
     async fn send(&self, pooled: &mut Self::Pooled, call: &dyn Exchange) -> ClientResult<()> {

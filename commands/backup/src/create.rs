@@ -8,16 +8,19 @@ mod groups;
 mod holes;
 mod omissions;
 mod reuse;
+mod rules;
 mod uncommitted;
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 use std::time::Instant;
 
 use chronik_cli::CommandError;
 use chronik_cli::report::{Report, count, size};
 use chronik_cli::transfer::cluster::{Cluster, Owner};
 use chronik_cli::transfer::state::Settings;
-use chronik_cli::transfer::work::Work;
+use chronik_cli::transfer::work::{Work, both};
+use chronik_client::calls::PartitionName;
 use chronik_mirror::coordinator::INHERITED_KEYS;
 use chronik_model::{IntoBTree, TopicId, calendar};
 use chronik_protocol::own::handover::ProducerCopy;
@@ -32,6 +35,7 @@ use crate::transactional_ids;
 use copy::{Copier, Job};
 use cut::Cut;
 use omissions::Omissions;
+use rules::Rules;
 
 /// The most cuts of one run. Each copy takes only what has come since the one before, so it is soon ahead of compaction.
 const MAX_CUTS: usize = 10;
@@ -42,20 +46,31 @@ pub(crate) fn run(
     cluster: &mut Cluster,
 ) -> Result<Report, CommandError> {
     let began = Instant::now();
-    let (cluster_id, _) = cluster.introduce()?;
+    let overview = cluster.overview()?;
     let (mut notes, mut omissions) = (Vec::new(), Omissions::new(args));
-    let (number, previous) = newest(backup, &cluster_id, &mut notes)?;
-    let registry_topic = cluster.registry_topic();
+    let (number, previous) = newest(backup, &overview.cluster_id, &mut notes)?;
+    let others = cluster.others()?;
+    let registry = LazyLock::new(|| others().registry_topic());
+    let registry_topic = || String::clone(&registry);
+    let first_cut = || -> Result<_, CommandError> {
+        let ids = match overview.lacks_transactions {
+            true => Vec::new(),
+            false => read_ids(cluster, &mut omissions)?,
+        };
+        Ok((
+            ids,
+            Cut::take(args, cluster, &registry_topic, Some(&overview))?,
+        ))
+    };
+    let beside = || both(&registry_topic, || Rules::read(args, &others));
+    let (rules, first_cut) = both(beside, first_cut)?;
+    let (mut rules, (ids, mut cut)) = (rules?.1?, first_cut?);
     let mut snapshot = Snapshot {
         number,
-        cluster_id,
-        cluster_settings: cluster.settings(Owner::AllBrokers)?.0,
-        registry_topic: Some(registry_topic.clone()).filter(|it| it != DEFAULT_TOPIC),
-        ..Snapshot::default()
+        cluster_id: overview.cluster_id,
+        registry_topic: Some(registry_topic()).filter(|it| it != DEFAULT_TOPIC),
+        ..rules.snapshot
     };
-    read_rules(args, &mut snapshot, cluster, &mut omissions)?;
-    snapshot.group_settings = groups::read_settings(cluster, &mut omissions)?;
-    let ids = read_ids(cluster, &mut omissions)?;
     let work = Work::new(("copied", "partitions"), args.rate);
     let mut copier = Copier {
         args,
@@ -64,30 +79,31 @@ pub(crate) fn run(
         stored: backup.readable_files()?,
         number,
         is_repeat: false,
-        keeps_last_batch: cluster.can_restore()?,
+        keeps_last_batch: rules.can_restore,
     };
     let mut earlier = (previous.as_ref()).map_or_else(Vec::new, |it| it.topics.clone());
-    let mut cuts = 0;
-    let cut = loop {
-        let cut = Cut::take(args, cluster, &registry_topic)?;
+    for cuts in 1.. {
         let overtaken;
-        (earlier, overtaken) = copy_topics(&cut, &earlier, &copier, cluster, &mut notes)?;
-        cuts += 1;
+        let clusters = (&mut *cluster, &mut rules.cluster);
+        (earlier, overtaken) = copy_topics(&cut, &earlier, &copier, clusters, &mut notes)?;
         let Some(partition) = overtaken else {
-            break cut;
+            break;
         };
         if cuts == MAX_CUTS {
             omissions.missing(format!(
                 "{partition} may lack keys: compaction removes its records faster than they are copied. Raise its min.compaction.lag.ms, or --rate"
             ))?;
-            break cut;
+            break;
         }
         (copier.stored, copier.is_repeat) = (backup.readable_files()?, true);
-    };
+        cut = Cut::take(args, cluster, &registry_topic, None)?;
+    }
     snapshot.transactional_ids = write_ids(ids, previous.as_ref(), &copier)?;
     (snapshot.time_ms, snapshot.topics, snapshot.unselected) =
         (cut.time_ms, earlier, cut.unselected);
-    snapshot.rules_missing = [omissions.lines, cut.omissions.lines].concat();
+    snapshot
+        .rules_missing
+        .extend([omissions.lines, cut.omissions.lines].concat());
     snapshot.format = snapshot.needed_format();
     cut.groups.add_to(&mut snapshot);
     notes.extend(cut.notes);
@@ -101,7 +117,7 @@ fn copy_topics(
     cut: &Cut<'_>,
     earlier: &[Topic],
     copier: &Copier<'_>,
-    cluster: &mut Cluster,
+    (cluster, spare): (&mut Cluster, &mut Cluster),
     notes: &mut Vec<String>,
 ) -> Result<(Vec<Topic>, Option<String>), CommandError> {
     let owners = Vec::from_iter(cut.topics.iter().map(|it| Owner::Topic(&it.name)));
@@ -127,7 +143,12 @@ fn copy_topics(
     }
     let mut copied = copier.copy_all(cluster, &jobs)?;
     copy::note_overtaken(cluster, &jobs, &mut copied);
-    check_same_topics(cluster, &cut.topics)?;
+    let found = &cut.topics;
+    let (is_same, gap_ends) = both(
+        || check_same_topics(spare, found),
+        || cluster.gap_ends(found),
+    )?;
+    is_same?;
     let overtaken = jobs.iter().zip(&copied).find(|it| it.1.is_overtaken);
     let overtaken = overtaken.map(|(job, _)| format!("{} [{}]", job.topic.name, job.index));
     let partitions = topics.iter_mut().flat_map(|it| &mut it.partitions);
@@ -135,13 +156,16 @@ fn copy_topics(
         *place = copied.partition;
         notes.extend(copied.notes);
     }
-    note_gaps(&mut topics, &cut.topics, cluster);
+    note_gaps(&mut topics, found, &gap_ends);
     Ok((topics, overtaken))
 }
 
 /// The next records of such a partition are far behind its end, and a restore must not give out their offsets again.
-fn note_gaps(topics: &mut [Topic], found: &[chronik_client::Topic], cluster: &mut Cluster) {
-    let gap_ends = cluster.gap_ends(found);
+fn note_gaps(
+    topics: &mut [Topic],
+    found: &[chronik_client::Topic],
+    gap_ends: &BTreeMap<PartitionName, i64>,
+) {
     for (topic, found) in topics.iter_mut().zip(found) {
         for (partition, it) in topic.partitions.iter_mut().zip(&found.partitions) {
             let told = gap_ends.get(&(found.name.clone(), it.index)).copied();
@@ -175,55 +199,6 @@ fn write_ids(
     let reusable = (previous.flat_map(|it| &it.transactional_ids))
         .filter(|it| copier.stored.get(&it.key_of_ids()) == Some(&it.bytes));
     transactional_ids::write(copier.backup, ids, copier.number, reusable)
-}
-
-/// Adds ACLs, quotas and teams, and finds out whether ACLs hide topics or groups. Brokers just leave those out of their lists.
-fn read_rules(
-    args: &CreateArgs,
-    snapshot: &mut Snapshot,
-    cluster: &mut Cluster,
-    omissions: &mut Omissions<'_>,
-) -> Result<(), CommandError> {
-    match cluster.acls()? {
-        Ok(acls) => {
-            snapshot.acls = acls;
-            check_hidden_topics(args, cluster, omissions)?;
-        }
-        Err(why) => omissions.denied(format!(
-            "the snapshot has no ACLs, and may lack topics and groups: {why}"
-        ))?,
-    }
-    match cluster.quotas()? {
-        Ok(quotas) => {
-            snapshot.quotas = quotas;
-            // They need the same permission.
-            let teams = cluster.teams()?;
-            let teams = teams
-                .iter()
-                .map(|it| (it.name.clone(), it.settings.clone()));
-            snapshot.teams.extend(teams);
-        }
-        Err(why) => omissions.denied(format!("the snapshot has no quotas or teams: {why}"))?,
-    }
-    Ok(())
-}
-
-fn check_hidden_topics(
-    args: &CreateArgs,
-    cluster: &mut Cluster,
-    omissions: &mut Omissions<'_>,
-) -> Result<(), CommandError> {
-    let mut hidden = match cluster.hidden_topics() {
-        Ok(hidden) => hidden,
-        Err(error) => return omissions.failed("the snapshot may lack topics", &error),
-    };
-    hidden.retain(|it| args.topics.has(it.as_str()));
-    hidden.first().map_or(Ok(()), |first| {
-        omissions.denied(format!(
-            "the snapshot lacks {}, such as {first}: its user lacked Describe on them",
-            count(hidden.len(), "topic")
-        ))
-    })
 }
 
 /// The number of the next snapshot, and the newest one that can be read.

@@ -121,15 +121,18 @@ impl Copier<'_> {
         let others = cluster.others()?;
         let ahead = Ahead {
             histories: cluster.known_histories(&lasts),
-            reads: SharedReads::new(others(), planned, self.work),
+            reads: SharedReads::new(std::mem::replace(cluster, others()), planned, self.work),
         };
         let bytes_of = |job: &Job<'_>| self.likely_bytes(job);
-        self.work
+        let copies = self
+            .work
             .run_by_size(jobs, bytes_of, others, |cluster, job| {
                 let copied = self.copy(cluster, job, &ahead);
                 ahead.reads.finish((&job.topic.topic_name(), job.index));
                 copied
-            })
+            });
+        ahead.reads.hand_back(cluster);
+        copies
     }
 
     /// What the copy of a partition may hold in memory: its new records, and the files that they may be joined with.

@@ -1,7 +1,7 @@
 //! A consistent cut: the topics, the group offsets and the ends of the partitions, read while no transaction commits.
 //!
 //! ```text
-//! ends of __transaction_state | topics, groups, ends of partitions | commits under way | ends of __transaction_state
+//! ends of __transaction_state | groups, topics, ends of partitions | commits under way | ends of __transaction_state
 //! ```
 //!
 //! A coordinator writes its decision before the first marker, and another record after the last. So if its log has not grown, and no
@@ -13,7 +13,7 @@
 use std::time::Duration;
 
 use chronik_cli::CommandError;
-use chronik_cli::transfer::cluster::Cluster;
+use chronik_cli::transfer::cluster::{Cluster, Overview, coordinator_epochs};
 use chronik_client::{ClientError, ClientResult, EARLIEST, LATEST, LogMark, Topic, now_ms, system};
 
 use super::groups::Groups;
@@ -55,15 +55,28 @@ pub(super) struct Extent {
     pub(super) end: i64,
 }
 
+impl Extent {
+    /// From offsets that were looked up in this order.
+    fn of([end, stable_end, start]: [i64; 3]) -> Self {
+        let end = end.max(start);
+        Self {
+            start,
+            stable_end: stable_end.clamp(start, end),
+            end,
+        }
+    }
+}
+
 impl<'a> Cut<'a> {
-    /// Reads the cluster until one reading is consistent.
+    /// Reads the cluster until one reading is consistent. The first begins with `overview`, if there is one.
     pub(super) fn take(
         args: &'a CreateArgs,
         cluster: &mut Cluster,
-        registry_topic: &str,
+        registry_topic: &dyn Fn() -> String,
+        overview: Option<&Overview>,
     ) -> Result<Self, CommandError> {
         let mut retry = cluster.retry();
-        let cut = Self::read(args, cluster, registry_topic)?;
+        let cut = Self::read(args, cluster, registry_topic, overview)?;
         if cut.doubt.is_none() || !cluster.may_have_transactions(&cut.topics) {
             return Ok(cut);
         }
@@ -75,7 +88,7 @@ impl<'a> Cut<'a> {
             await_commits(cluster);
         }
         let cut = loop {
-            let cut = Self::read(args, cluster, registry_topic);
+            let cut = Self::read(args, cluster, registry_topic, None);
             if cut.as_ref().ok().is_none_or(Self::is_settled) || !retry.again() {
                 break cut;
             }
@@ -88,15 +101,30 @@ impl<'a> Cut<'a> {
     fn read(
         args: &'a CreateArgs,
         cluster: &mut Cluster,
-        registry_topic: &str,
+        registry_topic: &dyn Fn() -> String,
+        overview: Option<&Overview>,
     ) -> Result<Self, CommandError> {
         let (mut notes, mut omissions) = (Vec::new(), Omissions::new(args));
-        let before = cluster.transaction_log_ends();
-        // Groups come before the ends, so that every committed offset lies within the records.
-        let groups = Groups::read(cluster, args.allow_missing, &mut omissions)?;
-        let (topics, unselected) = select(args, cluster, registry_topic, &mut notes)?;
+        let before = match overview.is_some_and(|it| it.lacks_transactions) {
+            true => Ok(Vec::new()),
+            false => cluster.transaction_log_ends(),
+        };
+        let listed = overview.and_then(|it| cluster.groups_at_once(&it.topics));
+        let epochs = overview
+            .filter(|_| listed.is_some())
+            .map(|it| coordinator_epochs(&it.topics));
+        // Groups come before the topics and the ends, so that every committed offset lies within the records.
+        let groups = Groups::read(cluster, listed, args.allow_missing, &mut omissions)?;
+        let topics = cluster.topics()?;
+        if epochs.is_some_and(|it| it != coordinator_epochs(&topics)) {
+            return Self::read(args, cluster, registry_topic, None);
+        }
+        let registry_topic = &registry_topic();
+        let (topics, unselected) = select(args, topics, registry_topic, &mut notes)?;
+        cluster.note_topics(&topics);
         let time_ms = now_ms();
-        let extents = extents(cluster, &topics, registry_topic);
+        let extents = extents_at_once(cluster, &topics, registry_topic)
+            .unwrap_or_else(|| extents(cluster, &topics, registry_topic));
         Ok(Self {
             time_ms,
             topics,
@@ -153,11 +181,10 @@ fn await_commits(cluster: &mut Cluster) {
 /// The topics that are copied, and the names of the others. The cluster's own are neither.
 fn select(
     args: &CreateArgs,
-    cluster: &mut Cluster,
+    mut topics: Vec<Topic>,
     registry_topic: &str,
     notes: &mut Vec<String>,
 ) -> Result<(Vec<Topic>, Vec<String>), CommandError> {
-    let mut topics = cluster.topics()?;
     let names = topics.iter().map(|it| it.name.as_str());
     notes.extend(args.topics.idle_exclusions(names));
     topics.retain(|it| !it.internal && !it.name.is_internal());
@@ -177,6 +204,28 @@ fn select(
         ));
     }
     Ok((topics, others))
+}
+
+/// [`extents`] without patience. `None` unless all leaders answer.
+fn extents_at_once(
+    cluster: &mut Cluster,
+    topics: &[Topic],
+    registry_topic: &str,
+) -> Option<Vec<Vec<Result<Extent, String>>>> {
+    let marks = [
+        LogMark::uncommitted(LATEST),
+        LogMark::committed(LATEST),
+        LogMark::committed(EARLIEST),
+    ];
+    let mut all = cluster.all_marks(topics, marks)?;
+    if let Some(at) = topics
+        .iter()
+        .position(|it| it.name.as_str() == registry_topic)
+    {
+        all.splice(at..=at, cluster.all_marks(&topics[at..=at], marks)?);
+    }
+    let of_topic = |told: Vec<_>| told.into_iter().map(|it| Ok(Extent::of(it))).collect();
+    Some(all.into_iter().map(of_topic).collect())
 }
 
 fn extents(
@@ -206,13 +255,7 @@ fn extents(
     let mut extent = |end: Result<i64, String>| {
         let others = stable_ends.next().zip(starts.next());
         let (stable_end, start) = others.expect("each partition has each offset");
-        let (end, stable_end, start) = (end?, stable_end?, start?);
-        let end = end.max(start);
-        Ok(Extent {
-            start,
-            stable_end: stable_end.clamp(start, end),
-            end,
-        })
+        Ok(Extent::of([end?, stable_end?, start?]))
     };
     let of_topic = |ends: Vec<_>| ends.into_iter().map(&mut extent).collect();
     ends.into_iter().map(of_topic).collect()

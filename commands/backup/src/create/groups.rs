@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_cli::CommandError;
-use chronik_cli::transfer::cluster::{Cluster, Owner};
+use chronik_cli::transfer::cluster::{Cluster, Listed, Owner};
 use chronik_cli::transfer::state::{Settings, SharePartition};
 use chronik_model::{IntoBTree, Offset, TopicId};
 
@@ -20,13 +20,15 @@ pub(super) struct Groups {
 }
 
 impl Groups {
+    /// Without `listed` it lists them itself.
     pub(super) fn read(
         cluster: &mut Cluster,
+        listed: Option<BTreeMap<String, Listed>>,
         allow_missing: bool,
         omissions: &mut Omissions<'_>,
     ) -> Result<Self, CommandError> {
         let mut all = Self::default();
-        let listed = match cluster.all_groups() {
+        let listed = match listed.map_or_else(|| cluster.all_groups(), Ok) {
             Ok(listed) => listed,
             Err(error) if is_denial(&error) => {
                 omissions.failed("some groups may be missing", &error)?;
@@ -38,19 +40,14 @@ impl Groups {
             }
             Err(error) => return Err(without_snapshot(&error)),
         };
-        let mut known = cluster.committed_at_once(&listed);
+        let (mut known, mut shares) = (cluster.committed_at_once(&listed), Vec::new());
         for (name, group) in listed {
             let read = if group.is_share {
-                match cluster.share_starts(&name) {
-                    Ok(starts) => {
-                        let group = read_share_group(cluster, name, starts, omissions)?;
-                        all.shares.push(group);
-                        Ok(())
-                    }
-                    Err(error) => Err(error),
-                }
+                let starts = known.starts.remove(&name);
+                let starts = starts.map_or_else(|| cluster.share_starts(&name), Ok);
+                starts.map(|starts| shares.push((name, starts)))
             } else {
-                let offsets = known.remove(&name);
+                let offsets = known.offsets.remove(&name);
                 let offsets = offsets.map_or_else(|| cluster.committed(&name), Ok);
                 offsets.map(|offsets| all.consumers.push(Group { name, offsets }))
             };
@@ -62,6 +59,11 @@ impl Groups {
                 Err(error) if allow_missing => all.missing = Some(error.to_string()),
                 Err(error) => return Err(without_snapshot(&error)),
             }
+        }
+        let outcomes = cluster.add_share_ranges(&mut shares);
+        for ((name, positions), ranges) in shares.into_iter().zip(outcomes) {
+            all.shares
+                .push(share_group(name, positions, ranges, omissions)?);
         }
         Ok(all)
     }
@@ -115,13 +117,14 @@ pub(super) fn read_settings(
     Ok(all)
 }
 
-fn read_share_group(
-    cluster: &mut Cluster,
+/// `ranges` says why it has only start offsets, if that is so.
+fn share_group(
     name: String,
-    mut positions: BTreeMap<(TopicId, i32), SharePartition>,
+    positions: BTreeMap<(TopicId, i32), SharePartition>,
+    ranges: Result<(), &str>,
     omissions: &mut Omissions<'_>,
 ) -> Result<ShareGroup, CommandError> {
-    if let Err(why) = cluster.add_share_ranges(&name, &mut positions) {
+    if let Err(why) = ranges {
         let line = format!(
             "share group {name} has only its start offsets, so a restore repeats some finished or cancelled records: {why}"
         );

@@ -117,11 +117,12 @@ pub(super) fn wait_until_held(
             ));
         }
         let is_reader = if listed.is_share {
-            let starts = there.share_starts(&group).unwrap_or_default();
+            let ask = || there.share_starts(&group).unwrap_or_default();
+            let starts = known.starts.remove(&group).unwrap_or_else(ask);
             starts.values().any(|it| topics.contains(it.topic.as_str()))
         } else {
             let ask = || there.committed(&group).unwrap_or_default();
-            let offsets = known.remove(&group).unwrap_or_else(ask);
+            let offsets = known.offsets.remove(&group).unwrap_or_else(ask);
             offsets.iter().any(|it| topics.contains(it.topic.as_str()))
         };
         while is_reader && !held.contains(&group) {

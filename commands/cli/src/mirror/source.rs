@@ -160,7 +160,7 @@ fn try_mirror(cluster: &mut Cluster, name: &TopicName, topic: &mut Topic) {
 fn groups(cluster: &mut Cluster, topics: &[Topic]) -> Seen<Vec<Group>> {
     // Only this list fails if a coordinator is missing.
     let listed = seen(cluster.all_groups())?;
-    let mut known = cluster.committed_at_once(&listed);
+    let mut known = cluster.committed_at_once(&listed).offsets;
     let moved: BTreeSet<_> = topics.iter().map(|it| &it.name).into_btree();
     let groups = seen(cluster.group_kinds())?
         .into_iter()
@@ -195,10 +195,14 @@ fn try_share_group(
     if positions.is_empty() {
         return (Ok(()), Ok(()));
     }
-    let state = (cluster.add_share_ranges(group, &mut positions)).map_err(|why| match why {
-        Cluster::LACKS_CLUSTER_ACTION => Unseen::Denied,
-        _ => Unseen::Failed(why.to_owned()),
-    });
+    let outcomes = cluster.add_share_ranges(&mut [(group.to_owned(), positions)]);
+    let state = outcomes
+        .into_iter()
+        .collect::<Result<(), _>>()
+        .map_err(|why| match why {
+            Cluster::LACKS_CLUSTER_ACTION => Unseen::Denied,
+            _ => Unseen::Failed(why.to_owned()),
+        });
     (seen(cluster.settings(Owner::Group(group))).map(drop), state)
 }
 

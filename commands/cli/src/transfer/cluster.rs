@@ -17,12 +17,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_client::{
-    BrokerAddress, Client, ClientError, ClientResult, IfMissing, Login, Retry, Target, Topic, calls,
+    BrokerAddress, Client, ClientError, ClientResult, IfMissing, InFlight, Login, Retry, Target,
+    Topic, calls,
 };
-use chronik_model::{NodeId, TopicId, TopicName};
+use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
 
 pub use ahead::SharedReads;
-pub use groups::Listed;
+pub use groups::{KnownGroups, Listed, coordinator_epochs};
 pub use logs::Read;
 pub(crate) use remote::heads_in;
 pub use restoring::FillStep;
@@ -40,11 +41,24 @@ pub struct Cluster {
     hidden_leaders: BTreeMap<TopicId, Vec<Option<NodeId>>>,
 }
 
+/// What one round trip tells of a cluster.
+#[derive(Debug)]
+pub struct Overview {
+    /// Its id.
+    pub cluster_id: String,
+    /// Those that the client may describe.
+    pub topics: Vec<Topic>,
+    /// Whether it says that it has no `__transaction_state`.
+    pub lacks_transactions: bool,
+}
+
 impl Cluster {
     /// `timeout` is for one request. An operation is repeated for three times as long.
     pub fn new(bootstrap: Vec<BrokerAddress>, login: Login, timeout: Duration) -> Self {
         Self {
-            client: Client::for_brokers(bootstrap.clone(), timeout).with_login(login),
+            client: Client::for_brokers(bootstrap.clone(), timeout)
+                .with_login(login)
+                .sharing_first_connection(),
             bootstrap,
             hidden_leaders: BTreeMap::new(),
         }
@@ -52,7 +66,10 @@ impl Cluster {
 
     /// Makes more clients of the cluster, one for each thread. They also know the brokers that this one was told of.
     pub fn others(&mut self) -> ClientResult<impl Fn() -> Self + Sync + use<>> {
-        let told = self.with_retries(None, |it| it.client.brokers())?;
+        let mut told = self.client.known_brokers();
+        if told.is_empty() {
+            told = self.with_retries(None, |it| it.client.brokers())?;
+        }
         let told = told.into_values().filter(|it| !self.bootstrap.contains(it));
         let addresses: Vec<_> = self.bootstrap.iter().cloned().chain(told).collect();
         let (login, timeout) = (self.client.login().clone(), self.client.timeout());
@@ -63,7 +80,32 @@ impl Cluster {
     pub fn introduce(&mut self) -> ClientResult<(String, usize)> {
         let call = calls::metadata(Some(&[]), IfMissing::Fail);
         let metadata = self.client.call(Target::Any, &call)?;
-        Ok((metadata.cluster_id, metadata.brokers.len()))
+        let brokers = metadata.brokers.len();
+        self.client.note_brokers(metadata.brokers);
+        Ok((metadata.cluster_id, brokers))
+    }
+
+    /// It is asked once only, as [`Self::introduce`] is.
+    pub fn overview(&mut self) -> ClientResult<Overview> {
+        let log = [TopicName::new("__transaction_state").expect("it is a valid name")];
+        let ask = |topics| (Target::Any, calls::metadata(topics, IfMissing::Fail));
+        let mut told =
+            (self.client).call_all(&[ask(Some(log.as_slice())), ask(None)], InFlight::READS);
+        let all = told.pop().expect("each call has an outcome")?;
+        let log = told.pop().expect("each call has an outcome")?;
+        self.client.note_brokers(all.brokers);
+        self.client.note_topics(&all.topics);
+        let unknown = ErrorCode::UnknownTopicOrPartition.code();
+        Ok(Overview {
+            cluster_id: all.cluster_id,
+            topics: all.topics,
+            lacks_transactions: log.topics.iter().any(|it| it.error_code == unknown),
+        })
+    }
+
+    /// Later reads go to the leaders that these topics name, until one refuses.
+    pub fn note_topics(&mut self, topics: &[Topic]) {
+        self.client.note_topics(topics);
     }
 
     /// Every topic, by name.

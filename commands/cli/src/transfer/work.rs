@@ -208,6 +208,30 @@ impl Work {
     }
 }
 
+/// The results of two pieces of work that share their round trips. A simulation has no threads, and does `beside` first.
+///
+/// # Errors
+/// No thread can be started.
+pub fn both<A: Send, B>(
+    beside: impl FnOnce() -> A + Send,
+    own: impl FnOnce() -> B,
+) -> Result<(A, B), CommandError> {
+    if system::is_simulated() {
+        return Ok((beside(), own()));
+    }
+    thread::scope(|scope| {
+        let worker = thread::Builder::new().name("backup".to_owned());
+        let started = worker.spawn_scoped(scope, beside);
+        let started = started
+            .map_err(|error| CommandError::Failed(format!("cannot start a thread: {error}")))?;
+        let own = own();
+        let beside = started
+            .join()
+            .unwrap_or_else(|it| std::panic::resume_unwind(it));
+        Ok((beside, own))
+    })
+}
+
 impl Turns {
     fn new(mut bytes: Vec<u64>) -> Self {
         bytes.iter_mut().for_each(|it| *it = LARGE_BYTES.min(*it));

@@ -76,6 +76,11 @@ impl SharedReads {
         Ok(read)
     }
 
+    /// Gives its client to `cluster`, with the connections.
+    pub fn hand_back(self, cluster: &mut Cluster) {
+        std::mem::swap(&mut lock(&self.0).client, &mut cluster.client);
+    }
+
     /// Nothing more is read of this partition.
     pub fn finish(&self, (topic, index): Named<'_>) {
         let reads = &mut *lock(&self.0);

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use chronik_client::{
-    BrokerError, BrokerVersions, ClientError, ClientResult, OrRefused, Target, call_coordinator,
-    calls, check,
+    BrokerError, BrokerVersions, ClientError, ClientResult, OrRefused, Target, Topic,
+    call_coordinator, calls, check,
 };
 use chronik_model::batch::partition_for_group;
 use chronik_model::{ErrorCode, IntoBTree, NodeId, PartitionIndex};
 
+use super::shares::{Positions, positions_in};
 use super::{Cluster, OFFSETS_TOPIC};
 use crate::transfer::state::CommittedOffset;
 
@@ -26,6 +27,15 @@ pub struct Listed {
     pub is_share: bool,
     /// The broker that has listed it.
     pub coordinator: NodeId,
+}
+
+/// What one round trip tells of many groups, by their names.
+#[derive(Debug, Default)]
+pub struct KnownGroups {
+    /// See [`Cluster::committed`].
+    pub offsets: BTreeMap<String, Vec<CommittedOffset>>,
+    /// See [`Cluster::share_starts`].
+    pub starts: BTreeMap<String, Positions>,
 }
 
 impl Cluster {
@@ -54,6 +64,33 @@ impl Cluster {
         })
     }
 
+    /// [`Self::all_groups`] in one round trip, without a second attempt. `topics` are those of the last Metadata. The list counts
+    /// only if a later one has the same [`coordinator_epochs`].
+    pub fn groups_at_once(&mut self, topics: &[Topic]) -> Option<BTreeMap<String, Listed>> {
+        let (mut probes, mut asked) = (Vec::new(), 0);
+        for (leader, (_, groups)) in probed_groups(topics).ok()? {
+            let make = |it: &_| calls::fetch_offsets_of_groups(it, &groups, false);
+            let made = self.client.by_versions(&leader, make).ok()?;
+            probes.extend(made.into_iter().map(|it| (leader.clone(), it)));
+            asked += groups.len();
+        }
+        let nodes = Vec::from_iter(self.client.known_brokers().into_keys());
+        let lists = nodes
+            .iter()
+            .map(|it| (Target::Broker(*it), calls::list_groups(&[])));
+        let lists = Vec::from_iter(lists);
+        let (before, lists, after) = self.client.call_in_order(&probes, &lists, &probes);
+        let told = before.into_iter().chain(after).flatten().flatten();
+        if nodes.is_empty() || told.filter(|it| it.1.error_code == 0).count() != 2 * asked {
+            return None;
+        }
+        let mut groups = BTreeMap::new();
+        for (node, list) in nodes.into_iter().zip(lists) {
+            groups.extend(list.ok()?.ok()?.into_iter().map(|it| listed(it, node)));
+        }
+        Some(groups)
+    }
+
     /// The groups of the brokers that answer.
     pub fn some_groups(&mut self) -> BTreeMap<String, Listed> {
         let mut groups = BTreeMap::new();
@@ -66,22 +103,7 @@ impl Cluster {
     /// The leader epochs of the offsets' partitions, if the coordinator of each answers.
     fn coordinators(&mut self) -> ClientResult<Vec<i32>> {
         let topics = self.client.all_topics()?;
-        let Some(topic) = topics.iter().find(|it| it.name.as_str() == OFFSETS_TOPIC) else {
-            return Ok(Vec::new());
-        };
-        let what =
-            |index: PartitionIndex| format!("list the groups of {OFFSETS_TOPIC} [{}]", index.0);
-        let mut by_leader: BTreeMap<_, (Vec<_>, Vec<_>)> = BTreeMap::new();
-        let groups = group_of_each(topic.partitions.len()).into_values();
-        for (partition, group) in topic.partitions.iter().zip(groups) {
-            let leaderless = || ClientError::cannot(what(partition.index), "it has no leader");
-            let leader = Target::Broker(partition.leader.ok_or_else(leaderless)?);
-            by_leader
-                .entry(leader)
-                .or_default()
-                .extend([(partition.index, group)]);
-        }
-        for (leader, (indexes, groups)) in by_leader {
+        for (leader, (indexes, groups)) in probed_groups(&topics)? {
             let make = |it: &_| calls::fetch_offsets_of_groups(it, &groups, false);
             let mut told = BTreeMap::new();
             for call in self.client.by_versions(&leader, make)? {
@@ -89,14 +111,10 @@ impl Cluster {
             }
             for (index, group) in indexes.into_iter().zip(&groups) {
                 let code = (told.get(group)).map_or(BrokerError::LEFT_OUT.code, |it| it.error_code);
-                check(code, None, what(index))?;
+                check(code, None, listing(index))?;
             }
         }
-        Ok(topic
-            .partitions
-            .iter()
-            .map(|it| it.leader_epoch.0)
-            .collect())
+        Ok(coordinator_epochs(&topics))
     }
 
     fn listed_groups(&mut self) -> ClientResult<BTreeMap<String, Listed>> {
@@ -111,15 +129,8 @@ impl Cluster {
         let answer = self
             .client
             .call(Target::Broker(coordinator), &calls::list_groups(&[]))?;
-        let groups = answer.or_refused("list the groups")?.into_iter().map(|it| {
-            let listed = Listed {
-                has_members: it.has_members(),
-                is_share: it.kind.eq_ignore_ascii_case("share"),
-                coordinator,
-            };
-            (it.id, listed)
-        });
-        Ok(groups.collect())
+        let groups = answer.or_refused("list the groups")?.into_iter();
+        Ok(groups.map(|it| listed(it, coordinator)).collect())
     }
 
     /// Everything that a group has committed, by topic and partition.
@@ -136,12 +147,9 @@ impl Cluster {
         })
     }
 
-    /// [`Self::committed`] for many groups, with few requests and no second attempt. A group without an answer is left out.
-    pub fn committed_at_once(
-        &mut self,
-        groups: &BTreeMap<String, Listed>,
-    ) -> BTreeMap<String, Vec<CommittedOffset>> {
-        let (mut by_node, mut found) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+    /// The offsets of many groups, in one round trip and with no second attempt. A group without an answer is left out.
+    pub fn committed_at_once(&mut self, groups: &BTreeMap<String, Listed>) -> KnownGroups {
+        let (mut by_node, mut fetches) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for (name, group) in groups.iter().filter(|it| !it.1.is_share) {
             by_node
                 .entry(Target::Broker(group.coordinator))
@@ -149,19 +157,34 @@ impl Cluster {
                 .push(name.clone());
         }
         for (node, names) in by_node {
-            let Ok(Ok(versions)) = self.client.call(node.clone(), &BrokerVersions::ask()) else {
-                continue;
+            let make = |versions: &BrokerVersions| {
+                let chunks = names.chunks(GROUPS_AT_ONCE);
+                Vec::from_iter(
+                    chunks.flat_map(|it| calls::fetch_offsets_of_groups(versions, it, false)),
+                )
             };
-            let chunks = names.chunks(GROUPS_AT_ONCE);
-            let calls = chunks.flat_map(|it| calls::fetch_offsets_of_groups(&versions, it, false));
-            let answers = calls.map_while(|it| self.client.call(node.clone(), &it).ok());
-            found.extend(
-                answers
-                    .flatten()
-                    .filter_map(|(name, it)| Some((name, it.committed().ok()?))),
-            );
+            let made = self.client.by_versions(&node, make).unwrap_or_default();
+            fetches.extend(made.into_iter().map(|it| (node.clone(), it)));
         }
-        found
+        let shares = groups.iter().filter(|it| it.1.is_share);
+        let describes = Vec::from_iter(shares.clone().map(|(name, it)| {
+            (
+                Target::Broker(it.coordinator),
+                calls::describe_share_offsets(name),
+            )
+        }));
+        let (offsets, starts, _) = self
+            .client
+            .call_in_order(&fetches, &describes, &fetches[..0]);
+        let offsets = offsets.into_iter().flatten().flatten();
+        let offsets = offsets.filter_map(|(name, it)| Some((name, it.committed().ok()?)));
+        let starts = shares.zip(starts).filter_map(|((name, _), told)| {
+            Some((name.clone(), positions_in(&told.ok()?, name).ok()?))
+        });
+        KnownGroups {
+            offsets: offsets.into_btree(),
+            starts: starts.into_btree(),
+        }
     }
 
     /// Commits for a group without members. The offsets have no leader epoch: it would be another cluster's.
@@ -179,6 +202,52 @@ impl Cluster {
         }
         Ok(())
     }
+}
+
+/// The leader epochs of the offsets' partitions.
+#[must_use]
+pub fn coordinator_epochs(topics: &[Topic]) -> Vec<i32> {
+    let topic = topics.iter().filter(|it| it.name.as_str() == OFFSETS_TOPIC);
+    Vec::from_iter(
+        topic
+            .flat_map(|it| &it.partitions)
+            .map(|it| it.leader_epoch.0),
+    )
+}
+
+/// Partitions of the offsets, and a group of each.
+type Probed = (Vec<PartitionIndex>, Vec<String>);
+
+/// What each coordinator is asked for, to see that it serves all of its partitions.
+fn probed_groups(topics: &[Topic]) -> ClientResult<BTreeMap<Target, Probed>> {
+    let mut by_leader = BTreeMap::<_, Probed>::new();
+    let Some(topic) = topics.iter().find(|it| it.name.as_str() == OFFSETS_TOPIC) else {
+        return Ok(by_leader);
+    };
+    check(topic.error_code, None, "list the groups")?;
+    let groups = group_of_each(topic.partitions.len()).into_values();
+    for (partition, group) in topic.partitions.iter().zip(groups) {
+        let leaderless = || ClientError::cannot(listing(partition.index), "it has no leader");
+        let leader = Target::Broker(partition.leader.ok_or_else(leaderless)?);
+        by_leader
+            .entry(leader)
+            .or_default()
+            .extend([(partition.index, group)]);
+    }
+    Ok(by_leader)
+}
+
+fn listing(index: PartitionIndex) -> String {
+    format!("list the groups of {OFFSETS_TOPIC} [{}]", index.0)
+}
+
+fn listed(group: calls::GroupListing, coordinator: NodeId) -> (String, Listed) {
+    let listed = Listed {
+        has_members: group.has_members(),
+        is_share: group.kind.eq_ignore_ascii_case("share"),
+        coordinator,
+    };
+    (group.id, listed)
 }
 
 /// For each of so many partitions of the offsets, the name of a group that belongs to it.

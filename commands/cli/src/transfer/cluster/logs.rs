@@ -143,6 +143,31 @@ impl Cluster {
         known.into_btree()
     }
 
+    /// The marks of every partition of the topics, each looked up in their order. `None` unless one round trip tells them all.
+    pub fn all_marks<const N: usize>(
+        &mut self,
+        topics: &[Topic],
+        marks: [LogMark; N],
+    ) -> Option<Vec<Vec<[i64; N]>>> {
+        let mut routed = Vec::new();
+        for topic in topics {
+            for it in &topic.partitions {
+                routed.push(((topic.name.clone(), it.index), Target::Broker(it.leader?)));
+            }
+        }
+        let told = offsets_at_once(&mut self.client, &routed, &marks).into_iter();
+        let mut told = told.map(|told| {
+            let offsets = told.ok()?.first_chunk::<N>()?.map(|it| it.0);
+            offsets.iter().all(|it| *it >= 0).then_some(offsets)
+        });
+        let of_topic = |it: &Topic| {
+            told.by_ref()
+                .take(it.partitions.len())
+                .collect::<Option<Vec<_>>>()
+        };
+        topics.iter().map(of_topic).collect()
+    }
+
     /// The partitions that have a leader now, each with it.
     fn route_at_once<'a>(
         &mut self,

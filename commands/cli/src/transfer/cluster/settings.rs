@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_admin::{AT_ONCE, own_topics, teams};
 use chronik_client::calls::{self, ConfigResource};
-use chronik_client::{ClientError, ClientResult, IfMissing, OrRefused, Target};
+use chronik_client::{ClientError, ClientResult, OrRefused, Target};
 use chronik_model::TopicName;
 use chronik_model::config::Teams;
 
@@ -88,8 +88,7 @@ impl Cluster {
     pub fn default_replicas(&mut self) -> ClientResult<i16> {
         const KEY: &str = "default.replication.factor";
         self.with_retries(None, |it| {
-            let metadata = calls::metadata(Some(&[]), IfMissing::Fail);
-            let brokers = it.client.call(Target::Any, &metadata)?.brokers;
+            let brokers = it.client.brokers()?;
             let usual = if brokers.len() >= 3 { 3 } else { 1 };
             let Some(node) = brokers.keys().next().copied() else {
                 return Ok(usual);

@@ -1,13 +1,14 @@
 //! Where share groups stand in their partitions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client::calls::PartitionName;
-use chronik_client::{ClientResult, OrRefused, Target, call_coordinator, calls, check};
+use chronik_client::{ClientResult, InFlight, OrRefused, Target, call_coordinator, calls, check};
 use chronik_mirror::share_state::{ShareState, set_calls, written_epoch};
 use chronik_model::{
     ErrorCode, Form, IntoBTree, LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId, TopicName,
 };
+use chronik_protocol::share::DescribeShareGroupOffsetsResponse;
 
 use super::Cluster;
 use crate::error::CommandError;
@@ -16,87 +17,128 @@ use crate::transfer::state::SharePartition;
 /// Partitions of a share group by topic id and index.
 pub(crate) type Positions = BTreeMap<(TopicId, i32), SharePartition>;
 
+/// A partition, and the leader epoch in which a state was written.
+type Written = (PartitionName, LeaderEpoch);
+
+/// The state of one share group while it is read.
+struct Reading<'a> {
+    group: &'a str,
+    positions: &'a Positions,
+    unread: Vec<(TopicId, i32)>,
+    /// Why they are unread.
+    why: &'static str,
+    states: Vec<((TopicId, i32), ShareState, Option<Written>)>,
+}
+
 impl Cluster {
     /// An error of [`Self::add_share_ranges`].
     pub const LACKS_CLUSTER_ACTION: &str = "this user lacks ClusterAction on the cluster";
 
     /// The start offsets of a share group. That of a partition from which it has never fetched is negative.
     pub fn share_starts(&mut self, group: &str) -> ClientResult<Positions> {
-        let what = &format!("read the offsets of share group {group}");
         let request = calls::describe_share_offsets(group);
         self.with_retries(None, |it| {
             let answer = call_coordinator(&mut it.client, group, &request, |_| Vec::new())?;
-            let mut found = Positions::new();
-            for described in &answer.groups {
-                let message = described.error_message.as_deref();
-                check(described.error_code, message, what)?;
-            }
-            for topic in answer.groups.iter().flat_map(|it| &it.topics) {
-                for partition in &topic.partitions {
-                    // With a start offset, an error is about the lag only.
-                    if partition.start_offset < 0 {
-                        check(partition.error_code, None, what)?;
-                    }
-                    let (name, index) = (topic.topic_name.clone(), partition.partition_index);
-                    let position = SharePartition::at(name, index, partition.start_offset);
-                    found.insert((topic.topic_id, position.partition), position);
-                }
-            }
-            Ok(found)
+            positions_in(&answer, group)
         })
     }
 
-    /// Adds what is known of the records behind the start offsets. It fences no leader. The error says why some partitions
-    /// still have their start offsets only.
+    /// Adds what is known of the records behind the start offsets of each group. It fences no leader. An error says why some
+    /// partitions of a group still have their start offsets only.
     pub fn add_share_ranges(
         &mut self,
-        group: &str,
-        positions: &mut Positions,
-    ) -> Result<(), &'static str> {
-        let started = positions.iter().filter(|(_, it)| it.start >= 0);
-        let mut unread: Vec<(TopicId, i32)> = started.map(|(key, _)| *key).collect();
-        let mut why = "a coordinator of its state did not answer";
-        let mut states = Vec::new();
-        // Each node answers for the partitions whose state it keeps.
-        for node in self.client.nodes().unwrap_or_default() {
-            if unread.is_empty() {
-                break;
+        groups: &mut [(String, Positions)],
+    ) -> Vec<Result<(), &'static str>> {
+        let mut readings = Vec::from_iter(groups.iter().map(|(group, positions)| {
+            Reading {
+                group,
+                positions,
+                unread: Vec::from_iter(
+                    positions
+                        .iter()
+                        .filter(|it| it.1.start >= 0)
+                        .map(|it| *it.0),
+                ),
+                why: "a coordinator of its state did not answer",
+                states: Vec::new(),
             }
-            let request = calls::read_share_state(group, &unread, LeaderEpoch::NONE);
-            let answer = self.client.call(Target::Broker(node), &request);
+        }));
+        // Each node answers for the partitions whose state it keeps.
+        for node in self.client.known_brokers().into_keys() {
+            self.read_states(node, &mut readings);
+        }
+        let written = readings
+            .iter()
+            .flat_map(|it| &it.states)
+            .filter_map(|it| it.2.clone());
+        let ends = self.epoch_ends(written.into_btree());
+        let outcomes = readings
+            .into_iter()
+            .map(|it| (it.states, it.unread.is_empty().then_some(()).ok_or(it.why)));
+        let (states, outcomes): (Vec<_>, Vec<_>) = outcomes.unzip();
+        for ((_, positions), states) in groups.iter_mut().zip(states) {
+            for (key, mut state, written) in states {
+                let end = written.and_then(|it| ends.get(&it).copied());
+                // Its leader cuts a state after a loss of records only when a member fetches.
+                if let Some(end) = end.filter(|it| *it >= Offset::ZERO) {
+                    state.cut(end);
+                }
+                let position = positions.get_mut(&key).expect("it was looked up before");
+                position.set_state(&state);
+            }
+        }
+        outcomes
+    }
+
+    /// Asks a node for all that is unread, in one round trip.
+    fn read_states(&mut self, node: NodeId, readings: &mut [Reading<'_>]) {
+        let open = Vec::from_iter(readings.iter_mut().filter(|it| !it.unread.is_empty()));
+        let requests = Vec::from_iter(open.iter().map(|it| {
+            let request = calls::read_share_state(it.group, &it.unread, LeaderEpoch::NONE);
+            (Target::Broker(node), request)
+        }));
+        let answers = self.client.call_all(&requests, InFlight::READS);
+        drop(requests);
+        for (reading, answer) in open.into_iter().zip(answers) {
             for (key, mut state) in answer.unwrap_or_default() {
                 if state.error_code == ErrorCode::InvalidRequest.code() {
-                    state = self.read_in_stored_epoch(node, group, key).unwrap_or(state);
+                    state = self
+                        .read_in_stored_epoch(node, reading.group, key)
+                        .unwrap_or(state);
                 }
                 if state.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-                    why = Self::LACKS_CLUSTER_ACTION;
+                    reading.why = Self::LACKS_CLUSTER_ACTION;
                 }
                 let written = written_epoch(&state);
-                if let Some((position, state)) =
-                    positions.get(&key).zip(ShareState::of_answer(&state))
+                if let Some((position, state)) = reading
+                    .positions
+                    .get(&key)
+                    .zip(ShareState::of_answer(&state))
                 {
                     let topic = TopicName::new(&position.topic).ok();
                     let name = topic.map(|it| (it, PartitionIndex(position.partition)));
-                    states.push((key, state, name.zip(written)));
-                    unread.retain(|it| *it != key);
+                    reading.states.push((key, state, name.zip(written)));
+                    reading.unread.retain(|it| *it != key);
                 }
             }
         }
-        let epochs = states.iter().filter_map(|it| it.2.clone());
-        let known = self.known_epoch_ends(&epochs.into_btree());
-        for (key, mut state, written) in states {
-            let end = written.and_then(|(name, epoch)| match known.get(&name) {
-                Some(told) => Some(told.1),
-                None => self.epoch_end(&name, epoch),
-            });
-            // Its leader cuts a state after a loss of records only when a member fetches.
-            if let Some(end) = end.filter(|it| *it >= Offset::ZERO) {
-                state.cut(end);
+    }
+
+    /// [`Self::epoch_end`] of each. A round trip takes one epoch of every partition.
+    fn epoch_ends(&mut self, mut open: BTreeSet<Written>) -> BTreeMap<Written, Offset> {
+        let mut ends = BTreeMap::new();
+        while !open.is_empty() {
+            let mut some = BTreeMap::new();
+            some.extend(open.iter().cloned());
+            let known = self.known_epoch_ends(&some);
+            for written in some {
+                open.remove(&written);
+                let end = known.get(&written.0).map(|it| it.1);
+                let end = end.or_else(|| self.epoch_end(&written.0, written.1));
+                ends.extend(end.map(|end| (written, end)));
             }
-            let position = positions.get_mut(&key).expect("it was looked up before");
-            position.set_state(&state);
         }
-        unread.is_empty().then_some(()).ok_or(why)
+        ends
     }
 
     /// Where a leader epoch ends in the log. `None` if its leader does not tell, and then no records are read either.
@@ -156,4 +198,29 @@ impl Cluster {
             Some(_) | None => Ok(()),
         }
     }
+}
+
+/// The start offsets in an answer about one share group.
+pub(super) fn positions_in(
+    answer: &DescribeShareGroupOffsetsResponse,
+    group: &str,
+) -> ClientResult<Positions> {
+    let what = &format!("read the offsets of share group {group}");
+    let mut found = Positions::new();
+    for described in &answer.groups {
+        let message = described.error_message.as_deref();
+        check(described.error_code, message, what)?;
+    }
+    for topic in answer.groups.iter().flat_map(|it| &it.topics) {
+        for partition in &topic.partitions {
+            // With a start offset, an error is about the lag only.
+            if partition.start_offset < 0 {
+                check(partition.error_code, None, what)?;
+            }
+            let (name, index) = (topic.topic_name.clone(), partition.partition_index);
+            let position = SharePartition::at(name, index, partition.start_offset);
+            found.insert((topic.topic_id, position.partition), position);
+        }
+    }
+    Ok(found)
 }

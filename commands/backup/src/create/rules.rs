@@ -1,0 +1,124 @@
+//! What a snapshot has beside its cut: settings, ACLs, quotas and teams. None depends on another, so they are read side by side.
+
+use chronik_cli::CommandError;
+use chronik_cli::report::count;
+use chronik_cli::transfer::cluster::{Cluster, Owner};
+use chronik_cli::transfer::state::{Acl, Settings};
+use chronik_cli::transfer::work::both;
+
+use super::groups;
+use super::omissions::{Omissions, is_denial};
+use crate::args::CreateArgs;
+use crate::snapshot::Snapshot;
+
+/// What was read.
+#[derive(Debug)]
+pub(super) struct Rules {
+    /// It has nothing else yet.
+    pub(super) snapshot: Snapshot,
+    /// See [`Cluster::can_restore`].
+    pub(super) can_restore: bool,
+    /// A client that is connected, and free.
+    pub(super) cluster: Cluster,
+}
+
+impl Rules {
+    /// `others` makes a client for each thread.
+    pub(super) fn read(
+        args: &CreateArgs,
+        others: &(impl Fn() -> Cluster + Sync),
+    ) -> Result<Self, CommandError> {
+        let (mut cluster, mut snapshot) = (others(), Snapshot::default());
+        let mut omitted = [(); 3].map(|()| Omissions::new(args));
+        let [of_acls, of_quotas, of_settings] = &mut omitted;
+        let acls = || read_acls(args, &mut cluster, of_acls);
+        let quotas = || read_quotas(&mut snapshot, &mut others(), of_quotas);
+        let settings = || -> Result<_, CommandError> {
+            let cluster = &mut others();
+            let defaults = read_defaults(cluster, of_settings)?;
+            let of_groups = groups::read_settings(cluster, of_settings)?;
+            Ok((defaults, of_groups, cluster.can_restore()?))
+        };
+        let (rules, settings) = both(|| both(acls, quotas), settings)?;
+        let (acls, quotas) = rules?;
+        snapshot.acls = acls?;
+        quotas?;
+        let can_restore;
+        (
+            snapshot.cluster_settings,
+            snapshot.group_settings,
+            can_restore,
+        ) = settings?;
+        snapshot.rules_missing = omitted.map(|it| it.lines).concat();
+        Ok(Self {
+            snapshot,
+            can_restore,
+            cluster,
+        })
+    }
+}
+
+/// What is set for all brokers.
+fn read_defaults(
+    cluster: &mut Cluster,
+    omissions: &mut Omissions<'_>,
+) -> Result<Settings, CommandError> {
+    match cluster.settings(Owner::AllBrokers) {
+        Err(error) if is_denial(&error) => {
+            let line = "the snapshot has no defaults of the brokers: its user lacked DescribeConfigs on the cluster";
+            omissions.denied(line.to_owned()).map(|()| Settings::new())
+        }
+        settings => Ok(settings?.0),
+    }
+}
+
+/// Also finds out whether ACLs hide topics or groups. Brokers just leave those out of their lists.
+fn read_acls(
+    args: &CreateArgs,
+    cluster: &mut Cluster,
+    omissions: &mut Omissions<'_>,
+) -> Result<Vec<Acl>, CommandError> {
+    match cluster.acls()? {
+        Ok(acls) => check_hidden_topics(args, cluster, omissions).map(|()| acls),
+        Err(why) => {
+            let line = format!("the snapshot has no ACLs, and may lack topics and groups: {why}");
+            omissions.denied(line).map(|()| Vec::new())
+        }
+    }
+}
+
+/// Adds quotas and teams, which need the same permission.
+fn read_quotas(
+    snapshot: &mut Snapshot,
+    cluster: &mut Cluster,
+    omissions: &mut Omissions<'_>,
+) -> Result<(), CommandError> {
+    match cluster.quotas()? {
+        Ok(quotas) => snapshot.quotas = quotas,
+        Err(why) => return omissions.denied(format!("the snapshot has no quotas or teams: {why}")),
+    }
+    let teams = cluster.teams()?;
+    let teams = teams
+        .iter()
+        .map(|it| (it.name.clone(), it.settings.clone()));
+    snapshot.teams.extend(teams);
+    Ok(())
+}
+
+fn check_hidden_topics(
+    args: &CreateArgs,
+    cluster: &mut Cluster,
+    omissions: &mut Omissions<'_>,
+) -> Result<(), CommandError> {
+    let mut hidden = match cluster.hidden_topics() {
+        Ok(hidden) => hidden,
+        Err(error) => return omissions.failed("the snapshot may lack topics", &error),
+    };
+    hidden.retain(|it| args.topics.has(it.as_str()));
+    hidden.first().map_or(Ok(()), |first| {
+        omissions.denied(format!(
+            "the snapshot lacks {}, such as {first}: its user lacked Describe on them",
+            count(hidden.len(), "topic")
+        ))
+    })
+}
