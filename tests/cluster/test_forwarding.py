@@ -2,6 +2,7 @@
 
 import signal
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from confluent_kafka import Consumer, Producer
@@ -12,6 +13,7 @@ from support import raw, wire
 from support.admin import admin
 from support.batches import Batch
 from support.clusters import Cluster
+from support.commands import command, output_of
 from support.deadline import PATIENCE_S, Deadline, wait_until
 from support.disks import stand_still
 from support.exchange import error_codes
@@ -153,3 +155,14 @@ def test_a_listener_that_can_not_forward_is_refused(cluster: Cluster, name: str,
     node.properties["chronik.forwarding.listeners"] = name
     assert node.refused_start() != 0
     assert advice in node.stderr()
+
+
+def test_a_restore_names_the_forwarding_listener_and_creates_nothing(cluster: Cluster, tmp_path: Path):
+    address = f"{HOST}:{add_forwarding_listener(cluster.nodes[0])}"
+    cluster.start(CALM).create_topic("t", 3)
+    output_of(address, "backup", "create", tmp_path)
+    restore = ("backup", "restore", tmp_path, "--as", "copy")
+    for more in ([], ["--replicas", "1"]):
+        assert "forwarding listener OUTSIDE" in command(address, *restore, *more, status=2).stderr
+    assert "copy" not in output_of(address, "topic", "list")
+    output_of(cluster.nodes[0].bootstrap, *restore)

@@ -14,6 +14,7 @@ from queues.test_share_commands import DEAD_LETTER_TOPIC, TAKES_DEAD_LETTERS, re
 from support.clusters import Cluster
 from support.deadline import wait_until
 from support.harness import ChronikBroker
+from support.metrics import requests_to
 
 __all__ = ["servers"]
 
@@ -123,6 +124,25 @@ def test_a_person_finds_waiting_records_and_dead_letters_by_key_and_acts_on_a_ro
         person.click(button)
     person.sees("None waits for a redrive")
     assert [it["key"] for it in read_all(queue, topic)[6:]] == ["deadb", "deada", "deadc"]
+
+
+def test_the_records_of_dead_letters_are_read_together(server: ChronikBroker, topic: str):
+    """Each of 60 partitions has one job, and each partition of the dead letters names one. The first is gone."""
+    queue, producer = Queue(server.bootstrap, topic, 60), Producer({"bootstrap.servers": server.bootstrap})
+    run(queue, "topic", "create", f"dlq.{topic}", "--partitions", 60, "--config", TAKES_DEAD_LETTERS)
+    queue.configure({DEAD_LETTER_TOPIC: f"dlq.{topic}"})
+    run(queue, "group", "reset-offsets", queue.group, "--share", "--topic", topic, "--to-earliest", "--execute")
+    for index in range(60):
+        place = {"group": queue.group, "topic": topic, "partition": index, "offset": 0 if index else 7}
+        headers = {f"__dlq.errors.{key}": str(value) for key, value in place.items()}
+        producer.produce(topic, key=f"job-{index}", partition=index)
+        producer.produce(f"dlq.{topic}", partition=index, headers=headers)
+    assert producer.flush(PATIENCE_S) == 0
+    with requests_to(server) as requests:
+        items = Api(server).ask("POST", f"groups/{queue.group}/dead-letters", {})["items"]
+    found = sorted((it["partition"], it["key"], it["missing"]) for it in items)
+    assert found == [(0, None, True)] + [(index, f"job-{index}", False) for index in range(1, 60)]
+    assert 2 <= requests["Fetch"] <= 6
 
 
 def test_a_person_runs_a_waiting_job_now_and_cancels_by_key(server: ChronikBroker, topic: str, visit):

@@ -1,5 +1,6 @@
 """Commands that read or write records need at most twice the round trips of kcat, and 1.5 times its bytes."""
 
+import itertools
 import json
 import os
 import subprocess
@@ -25,6 +26,7 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.own_hardware]
 
 RECORDS = int(os.environ.get("CHRONIK_RECORDS", "8000"))
 OFFSET_FOR_LEADER_EPOCH = 23
+CHANGE_RECORDS = 10_018
 # Some commands also read settings and groups, for which kcat has no equal.
 OF_LOGS = (wire.FETCH, wire.LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH)
 
@@ -198,6 +200,7 @@ def test_mirror_check_and_verify(far: Far, filled: Filled, compare: Compare, sta
         checked = command(target.bootstrap, "mirror", "check", *source)
     assert checked.returncode in (0, 3), checked.stderr
     assert counts.round_trips(wire.FETCH) <= 4
+    compare(counts, filled.reading, has_records=False)
     output_of(target.bootstrap, "mirror", "create", "old", *source)
     copied = lambda: command(target.bootstrap, "consume", filled.topic, "-b", "-e", "-f", "value").stdout.count("\n")
     wait_until("the copy", 30, lambda: copied() == RECORDS)
@@ -288,7 +291,7 @@ def test_search_with_an_index(far: Far, filled: Filled, compare: Compare):
 
 
 @pytest.mark.parametrize("partitions", [24, 240])
-def test_redrive_and_cancel_change_partitions_together(far: Far, topic: str, partitions: int):
+def test_redrive_and_cancel_change_partitions_together(far: Far, compare: Compare, topic: str, partitions: int):
     """Each partition has one job, and each partition of the dead letters names one."""
     at, letters = far.meter.bootstrap, f"{topic}-letters"
     for name in (topic, letters):
@@ -307,7 +310,24 @@ def test_redrive_and_cancel_change_partitions_together(far: Far, topic: str, par
     cancelled, printed = far.run("group", "cancel", topic, "--topic", topic, "--key", "job", "--execute", "-o", "json")
     rows = [(it["partition"], it["first"], it["last"], it["result"]) for it in json.loads(printed)]
     assert rows == [(index, 0, 1, "cancelled") for index in range(partitions)]
-    reading = far.kcat("-C", "-t", topic, "-e").round_trips()
-    assert cancelled.round_trips() <= 2 * reading
-    assert redriven.round_trips(*OF_LOGS, wire.PRODUCE, wire.OFFSET_COMMIT) <= 2 * reading
+    reading = far.kcat("-C", "-t", topic, "-e")
+    compare(cancelled, reading, has_records=False)
+    compare(redriven, reading, *OF_LOGS, wire.PRODUCE, wire.OFFSET_COMMIT, has_records=False)
+    # The others connect, and read two groups and a setting.
+    assert redriven.round_trips() <= 12
+    output_of(at, "group", "delete", topic)
+
+
+def test_cancel_tells_what_it_has_done_if_some_partitions_fail(far: Far, topic: str, monkeypatch):
+    at, answers = far.meter.bootstrap, itertools.count()
+    create_topic(at, topic, 4)
+    output_of(at, "group", "reset-offsets", topic, "--share", "--topic", topic, "--to-earliest", "--execute")
+    for index in range(4):
+        output_of(at, "produce", topic, "--partition", index, "-K", ":", input="job:x\n")
+    cancel = ("group", "cancel", topic, "--topic", topic, "--key", "job", "--execute", "--timeout", "1s", "-o", "json")
+    # It looks at all four, and is told of two changes.
+    monkeypatch.setattr(far.meter, "loses", lambda _broker, key: key == CHANGE_RECORDS and next(answers) >= 6)
+    done = command(at, *cancel, status=1)
+    assert [(it["partition"], it["result"]) for it in json.loads(done.stdout)] == [(0, "cancelled"), (1, "cancelled")]
+    assert "except perhaps in these partitions: 2, 3" in done.stderr
     output_of(at, "group", "delete", topic)

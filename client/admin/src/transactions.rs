@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
 
 use chronik_client::{
-    Client, ClientError, ClientResult, OrRefused, Retry, check, described, now_ms, parse_offset,
-    parse_partition, parse_topic,
+    Client, ClientError, ClientResult, InFlight, OrRefused, Retry, check, described, now_ms,
+    parse_offset, parse_partition, parse_topic,
 };
 use chronik_client_core::calls::{self, PartitionName, TransactionState};
 use chronik_client_core::{BrokerError, Target};
@@ -36,8 +36,10 @@ pub const STATES: Words = Words {
 const MAX_TIMEOUT_MS: i64 = 900_000;
 /// Most transactional ids of one request.
 const AT_ONCE: usize = 1_000;
-/// Most partitions whose producers one request asks for. Each may have 100,000, for which its broker needs 15 MB.
+/// So many partitions are asked for their producers at once. Each may have 100,000, for which its broker needs 15 MB.
 const PARTITIONS_AT_ONCE: usize = 4;
+/// More partitions of a topic are, if by those so far they have no more producers than this.
+const PRODUCERS_AT_ONCE: usize = 40_000;
 
 described! {
     /// A transactional id, and its newest transaction.
@@ -160,15 +162,22 @@ pub fn list(
     producers: &[i64],
     wanted: &[Word],
 ) -> ClientResult<Vec<Transaction>> {
-    let call = calls::list_transactions(producers, wanted);
+    let list = |node| {
+        (
+            Target::Broker(node),
+            calls::list_transactions(producers, wanted),
+        )
+    };
     let mut all = Retry::within(client.timeout()).run(ClientError::may_pass, |_| {
-        let mut all = Vec::new();
-        for node in client.nodes()? {
-            let listed = client.call(Target::Broker(node), &call)?;
-            let ids = listed.or_refused("list the transactions")?;
-            all.extend(describe_at(client, Target::Broker(node), &ids)?);
+        let (lists, mut describes) = (
+            Vec::from_iter(client.nodes()?.into_iter().map(list)),
+            Vec::new(),
+        );
+        for ((broker, _), listed) in lists.iter().zip(client.call_all(&lists, InFlight::READS)) {
+            let ids = listed?.or_refused("list the transactions")?;
+            describes.extend(ids.chunks(AT_ONCE).map(|it| (broker.clone(), it.to_vec())));
         }
-        Ok(all)
+        describe_each(client, &describes)
     })?;
     // An id may change its state between the two requests.
     all.retain(|it| wanted.is_empty() || wanted.contains(&&*it.state));
@@ -186,9 +195,21 @@ pub fn describe_at(
     broker: Target,
     ids: &[String],
 ) -> ClientResult<Vec<Transaction>> {
-    let mut states = Vec::new();
-    for some in ids.chunks(AT_ONCE) {
-        states.extend(client.call(broker.clone(), &calls::describe_transactions(some))?);
+    let chunks = ids.chunks(AT_ONCE).map(|it| (broker.clone(), it.to_vec()));
+    describe_each(client, &Vec::from_iter(chunks))
+}
+
+/// Each list of ids is one request, and all are under way together.
+fn describe_each(
+    client: &mut Client,
+    ids: &[(Target, Vec<String>)],
+) -> ClientResult<Vec<Transaction>> {
+    let calls = ids
+        .iter()
+        .map(|it| (it.0.clone(), calls::describe_transactions(&it.1)));
+    let mut states = Vec::<TransactionState>::new();
+    for answer in client.call_all(&Vec::from_iter(calls), InFlight::READS) {
+        states.extend(answer?);
     }
     states.retain(|it| it.error_code != ErrorCode::TransactionalIdNotFound.code());
     states.iter().map(transaction_of).collect()
@@ -240,20 +261,28 @@ pub fn terminate(client: &mut Client, id: &str) -> ClientResult<()> {
 /// # Errors
 /// Those of [`Client::leader`] and [`Client::call`], and [`ClientError::Refused`] without Read on a topic.
 pub fn producers(client: &mut Client, partitions: &[PartitionName]) -> ClientResult<Vec<Producer>> {
-    read_producers(client, partitions, false)
+    read_producers(client, partitions, false, &mut BTreeMap::new())
 }
 
+/// `most` has, by topic, the most producers that were seen in one partition.
 fn read_producers(
     client: &mut Client,
     partitions: &[PartitionName],
     only_open: bool,
+    most: &mut BTreeMap<TopicName, usize>,
 ) -> ClientResult<Vec<Producer>> {
     let (what, may_pass) = ("read the producers of", ClientError::may_pass);
-    let mut answers = BTreeMap::new();
-    for some in partitions.chunks(PARTITIONS_AT_ONCE) {
+    let (mut answers, mut left) = (BTreeMap::new(), partitions);
+    while let Some((topic, _)) = left.first() {
+        let fitting = most.get(topic).map_or(0, |it| PRODUCERS_AT_ONCE / (it + 1));
+        let alike = left.iter().take(fitting).take_while(|it| it.0 == *topic);
+        let some;
+        (some, left) = left.split_at(alike.count().max(PARTITIONS_AT_ONCE).min(left.len()));
         for (name, mut states) in
             client.ask_leaders(some, what, may_pass, calls::describe_producers)?
         {
+            let seen = most.entry(name.0.clone()).or_default();
+            *seen = states.len().max(*seen);
             states.retain(|it| !only_open || it.current_txn_start_offset >= 0);
             states.shrink_to_fit();
             answers.insert(name, states);
@@ -293,14 +322,15 @@ pub fn open(
             it.start_offset?,
         ))
     };
-    let before = read_producers(client, partitions, true)?;
+    let most = &mut BTreeMap::new();
+    let before = read_producers(client, partitions, true, most)?;
     let before: BTreeSet<_> = before.iter().filter_map(key).into_btree();
     if before.is_empty() {
         return Ok(Vec::new());
     }
     let known = list(client, &Vec::from_iter(before.iter().map(|it| it.0)), &[])?;
     // One that has ended meanwhile has lost its coordinator too, so the partitions are asked again.
-    let open = read_producers(client, partitions, true)?
+    let open = read_producers(client, partitions, true, most)?
         .into_iter()
         .filter_map(|producer| {
             let (id, partition, _) = before.get(&key(&producer)?)?;

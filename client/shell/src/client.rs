@@ -38,12 +38,25 @@ impl Client {
         Self(KafkaClient::new(sockets))
     }
 
-    /// The same client, whose first connection also serves the broker with that address. It is not for `acks=0`: another request
-    /// could meet the refusal of such a write, and hide it.
+    /// From now on its first connection also serves the broker with that address, and it remembers the coordinators of groups.
+    ///
+    /// That is not for `acks=0`: another request could meet the refusal of such a write, and hide it. Nor is it for a service,
+    /// whose groups come and go.
+    pub fn save_round_trips(&mut self) {
+        self.0.transport().saves_trips.set(true);
+    }
+
+    /// The broker that also gets the calls for [`Target::Any`], if the client [saves round trips](Self::save_round_trips).
     #[must_use]
-    pub fn sharing_first_connection(self) -> Self {
-        self.0.transport().shares_first.set(true);
-        self
+    pub fn first_node(&self) -> Option<NodeId> {
+        self.0.transport().first_node(&self.0.known_brokers())
+    }
+
+    /// Connects to all [known brokers](Self::known_brokers) at once. A failure is left to the next call for that broker.
+    pub fn connect_all(&mut self) {
+        let brokers = self.0.known_brokers();
+        let nodes = [None].into_iter().chain(brokers.keys().copied().map(Some));
+        self.0.transport().open_together(nodes.collect(), &brokers);
     }
 
     /// How it gets in.
@@ -97,7 +110,7 @@ impl Client {
         answers(pending, &mut outcomes.into_iter())
     }
 
-    /// [`Self::call_all`] for reads of three kinds. A target carries out those of each list before those of the next.
+    /// [`Self::call_all`] for reads of three kinds. Each partition or group gets those of one list before those of the next.
     pub fn call_in_order<A: Call, B: Call, C: Call>(
         &mut self,
         first: &[(Target, A)],
@@ -336,6 +349,27 @@ impl Client {
         self.0.forget(&Target::Controller);
     }
 
+    /// Makes the next call for a group look for its coordinator.
+    pub fn forget_coordinators(&mut self) {
+        self.0.transport().coordinators.take();
+    }
+
+    /// The coordinator of a group, if it is in memory.
+    pub(crate) fn known_coordinator(&self, group: &str) -> Option<NodeId> {
+        let known = self.0.transport().coordinators.borrow().get(group).copied();
+        known.filter(|it| self.0.known_brokers().contains_key(it))
+    }
+
+    /// Keeps a coordinator and its address, if the client [saves round trips](Self::save_round_trips).
+    pub(crate) fn note_coordinator(&mut self, group: &str, node: NodeId, address: BrokerAddress) {
+        let (sockets, mut brokers) = (self.0.transport(), self.known_brokers());
+        if sockets.saves_trips.get() {
+            (sockets.coordinators.borrow_mut()).insert(group.to_owned(), node);
+            brokers.insert(node, address);
+            self.0.note_brokers(brokers);
+        }
+    }
+
     /// See [`KafkaClient::ask_any`]: the request must be harmless to repeat.
     pub fn ask_any<C: Call>(&mut self, request: &C) -> ClientResult<C::Answer> {
         let call = PendingCall::new(request, read_body);
@@ -362,11 +396,25 @@ impl Client {
                 outcomes[*at] = Err(error.clone());
             }
         };
+        let node_of = |target: &Target| match target {
+            Target::Broker(node) => Some(Some(*node)),
+            Target::Any
+            | Target::Controller
+            | Target::Leader(..)
+            | Target::Group(_)
+            | Target::Transaction(_) => None,
+        };
+        let nodes = Vec::from_iter(by_target.keys().filter_map(|it| node_of(it)));
+        let mut unreached = match nodes.len() > 1 {
+            true => (self.0.transport()).open_together(nodes, &self.0.known_brokers()),
+            false => BTreeMap::new(),
+        };
         let mut open = VecDeque::new();
         for (target, places) in &by_target {
             let own = Vec::from_iter(places.iter().map(|at| calls[*at].1));
             let mut pipeline = Pipeline::new(own, most, self.timeout());
-            match block_on(self.0.acquire(target)) {
+            let failure = node_of(target).and_then(|it| unreached.remove(&it));
+            match failure.map_or_else(|| block_on(self.0.acquire(target)), Err) {
                 Ok(mut pooled) => {
                     let sent = pipeline.send(&mut pooled.1);
                     open.push_back((target, places, pooled, pipeline, sent));

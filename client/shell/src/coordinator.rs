@@ -14,7 +14,9 @@ pub(crate) fn find_coordinator(client: &mut Client, group: &str) -> ClientResult
     let call = calls::find_coordinator(CoordinatorKind::Group, group);
     let what = format!("find the coordinator of group {group}");
     Retry::within(client.timeout()).run(ClientError::is_transient, |_| {
-        Ok(client.ask_any(&call)?.or_refused(&what)?.0)
+        let (node, address) = client.ask_any(&call)?.or_refused(&what)?;
+        client.note_coordinator(group, node, address);
+        Ok(node)
     })
 }
 
@@ -30,8 +32,12 @@ pub fn call_coordinator<C: Call>(
         Ok(answer) => codes(answer).into_iter().any(is_transient),
         Err(error) => error.nothing_was_sent(),
     };
-    Retry::within(client.timeout()).repeat(is_moving, |_| {
-        let coordinator = find_coordinator(client, group)?;
+    Retry::within(client.timeout()).repeat(is_moving, |is_repeat| {
+        if is_repeat {
+            client.forget_coordinators();
+        }
+        let known = client.known_coordinator(group);
+        let coordinator = known.map_or_else(|| find_coordinator(client, group), Ok)?;
         client.call(Target::Broker(coordinator), request)
     })
 }

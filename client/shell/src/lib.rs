@@ -1,4 +1,5 @@
-//! The Kafka client of [`chronik_client_core`] on blocking sockets, with TLS and logins. It has no threads.
+//! The Kafka client of [`chronik_client_core`] on blocking sockets, with TLS and logins. It starts threads only to connect to
+//! several brokers at once.
 //!
 //! It serves the commands, the console, the search port, `backup`, and `chronik-bench` before and after its measurements.
 //!

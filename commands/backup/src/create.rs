@@ -1,4 +1,4 @@
-//! `backup create`: transactional ids first, then a consistent cut, then the records below it, and the snapshot last.
+//! `backup create`: transactional ids first, then the ends of a consistent cut, then the records below them, and the snapshot last.
 //!
 //! In that order every committed transaction lies within the records, and a run that is interrupted leaves no snapshot.
 
@@ -12,15 +12,16 @@ mod rules;
 mod uncommitted;
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 use std::time::Instant;
 
 use chronik_cli::CommandError;
 use chronik_cli::report::{Report, count, size};
-use chronik_cli::transfer::cluster::{Cluster, Owner};
+use chronik_cli::transfer::cluster::{Cluster, Overview};
 use chronik_cli::transfer::state::Settings;
 use chronik_cli::transfer::work::{Work, both};
 use chronik_client::calls::PartitionName;
+use chronik_client::{ClientError, ClientResult};
 use chronik_mirror::coordinator::INHERITED_KEYS;
 use chronik_model::{IntoBTree, TopicId, calendar};
 use chronik_protocol::own::handover::ProducerCopy;
@@ -35,7 +36,6 @@ use crate::transactional_ids;
 use copy::{Copier, Job};
 use cut::Cut;
 use omissions::Omissions;
-use rules::Rules;
 
 /// The most cuts of one run. Each copy takes only what has come since the one before, so it is soon ahead of compaction.
 const MAX_CUTS: usize = 10;
@@ -50,26 +50,32 @@ pub(crate) fn run(
     let (mut notes, mut omissions) = (Vec::new(), Omissions::new(args));
     let (number, previous) = newest(backup, &overview.cluster_id, &mut notes)?;
     let others = cluster.others()?;
-    let registry = LazyLock::new(|| others().registry_topic());
-    let registry_topic = || String::clone(&registry);
-    let first_cut = || -> Result<_, CommandError> {
-        let ids = match overview.lacks_transactions {
-            true => Vec::new(),
-            false => read_ids(cluster, &mut omissions)?,
-        };
-        Ok((
-            ids,
-            Cut::take(args, cluster, &registry_topic, Some(&overview))?,
-        ))
+    let (registry, ids, spare) = (OnceLock::new(), OnceLock::new(), &mut others());
+    let registry_topic = || registry.get_or_init(|| others().registry_topic()).clone();
+    let read_ids = || ids.get_or_init(|| read_ids(&overview, &mut others()));
+    // It waits for the threads that read the two.
+    let before_ends = || {
+        read_ids();
+        registry_topic()
     };
-    let beside = || both(&registry_topic, || Rules::read(args, &others));
-    let (rules, first_cut) = both(beside, first_cut)?;
-    let (mut rules, (ids, mut cut)) = (rules?.1?, first_cut?);
+    let (beside, cut) = both(
+        || {
+            both(
+                || both(read_ids, registry_topic),
+                || rules::read(args, &others),
+            )
+            .map(|it| it.1)
+        },
+        || Cut::take(args, (cluster, spare), &before_ends, Some(&overview)),
+    )?;
+    let (rules, mut cut) = (beside??, cut?);
+    let ids = ids.into_inner().expect("a cut has waited for them");
+    let ids = ids.or_else(|error| without_ids(&error, &mut omissions))?;
     let mut snapshot = Snapshot {
         number,
         cluster_id: overview.cluster_id,
         registry_topic: Some(registry_topic()).filter(|it| it != DEFAULT_TOPIC),
-        ..rules.snapshot
+        ..rules
     };
     let work = Work::new(("copied", "partitions"), args.rate);
     let mut copier = Copier {
@@ -79,13 +85,13 @@ pub(crate) fn run(
         stored: backup.readable_files()?,
         number,
         is_repeat: false,
-        keeps_last_batch: rules.can_restore,
+        keeps_last_batch: cluster.can_restore()?,
     };
     let mut earlier = (previous.as_ref()).map_or_else(Vec::new, |it| it.topics.clone());
     for cuts in 1.. {
         let overtaken;
-        let clusters = (&mut *cluster, &mut rules.cluster);
-        (earlier, overtaken) = copy_topics(&cut, &earlier, &copier, clusters, &mut notes)?;
+        (earlier, overtaken) =
+            copy_topics(&mut cut, &earlier, &copier, (cluster, spare), &mut notes)?;
         let Some(partition) = overtaken else {
             break;
         };
@@ -96,7 +102,7 @@ pub(crate) fn run(
             break;
         }
         (copier.stored, copier.is_repeat) = (backup.readable_files()?, true);
-        cut = Cut::take(args, cluster, &registry_topic, None)?;
+        cut = Cut::take(args, (cluster, spare), &registry_topic, None)?;
     }
     snapshot.transactional_ids = write_ids(ids, previous.as_ref(), &copier)?;
     (snapshot.time_ms, snapshot.topics, snapshot.unselected) =
@@ -114,16 +120,15 @@ pub(crate) fn run(
 /// Copies what lies below a cut, and is not among the `earlier` topics. Also names a partition that has
 /// [changed meanwhile](copy::Copied::is_overtaken), if one has.
 fn copy_topics(
-    cut: &Cut<'_>,
+    cut: &mut Cut<'_>,
     earlier: &[Topic],
     copier: &Copier<'_>,
     (cluster, spare): (&mut Cluster, &mut Cluster),
     notes: &mut Vec<String>,
 ) -> Result<(Vec<Topic>, Option<String>), CommandError> {
-    let owners = Vec::from_iter(cut.topics.iter().map(|it| Owner::Topic(&it.name)));
-    let topics = cut.topics.iter().zip(cluster.settings_of_each(&owners));
-    let topics = topics.map(|(topic, settings)| settings.map(|it| describe(topic, it)));
-    let mut topics: Vec<_> = topics.collect::<Result<_, _>>()?;
+    let settings = cut.take_settings(cluster)?;
+    let topics = cut.topics.iter().zip(settings);
+    let mut topics = Vec::from_iter(topics.map(|(topic, settings)| describe(topic, settings)));
     let earlier: BTreeMap<_, _> = (earlier.iter().map(|it| ((&it.name, &it.id), it))).into_btree();
     let mut jobs = Vec::new();
     for ((topic, found), extents) in topics.iter().zip(&cut.topics).zip(&cut.extents) {
@@ -141,7 +146,7 @@ fn copy_topics(
             previous: earlier.and_then(|it| it.partitions.get(at)),
         }));
     }
-    let mut copied = copier.copy_all(cluster, &jobs)?;
+    let mut copied = copier.copy_all((cluster, spare), &jobs)?;
     copy::note_overtaken(cluster, &jobs, &mut copied);
     let found = &cut.topics;
     let (is_same, gap_ends) = both(
@@ -175,19 +180,20 @@ fn note_gaps(
     }
 }
 
-fn read_ids(
-    cluster: &mut Cluster,
+fn read_ids(overview: &Overview, cluster: &mut Cluster) -> ClientResult<Vec<ProducerCopy>> {
+    if overview.lacks_transactions {
+        return Ok(Vec::new());
+    }
+    cluster.connect_all();
+    cluster.transactional_ids()
+}
+
+fn without_ids(
+    error: &ClientError,
     omissions: &mut Omissions<'_>,
 ) -> Result<Vec<ProducerCopy>, CommandError> {
-    if cluster.hides_transactional_ids()? {
-        let line =
-            "the snapshot may lack transactional ids: its user lacked Describe on all of them";
-        omissions.denied(line.to_owned())?;
-    }
-    cluster.transactional_ids().or_else(|error| {
-        let allowed = omissions.failed("the snapshot has no transactional ids", &error);
-        allowed.map(|()| Vec::new())
-    })
+    let allowed = omissions.failed("the snapshot has no transactional ids", error);
+    allowed.map(|()| Vec::new())
 }
 
 fn write_ids(

@@ -1,7 +1,7 @@
-//! `backup restore`: checks everything, brings the transactional ids, creates the topics closed, commits the group offsets, fills the logs, and opens
-//! the topics.
+//! `backup restore`: checks everything, creates the topics closed, fills their logs, and opens them.
 //!
-//! The offsets come before the records, so a consumer that connects meanwhile finds its place and waits there.
+//! Group offsets, transactional ids and the gaps come beside the records, and are in place before the topics open. The offsets are
+//! committed as soon as the topics exist, so a consumer that connects meanwhile finds its place and waits there.
 
 mod fill;
 mod groups;
@@ -15,7 +15,7 @@ use std::time::Instant;
 use chronik_cli::CommandError;
 use chronik_cli::report::{Report, count, size};
 use chronik_cli::transfer::cluster::Cluster;
-use chronik_cli::transfer::work::Work;
+use chronik_cli::transfer::work::{Work, both};
 use chronik_model::gap::Gap;
 use chronik_model::{Offset, PartitionIndex, TopicPartition, calendar};
 use serde_json::json;
@@ -26,7 +26,7 @@ use crate::elsewhere::Elsewhere;
 use crate::snapshot::{Group, Snapshot};
 use crate::transactional_ids;
 use fill::Filling;
-use plan::Plan;
+use plan::{Plan, Planned};
 
 pub(crate) fn run(
     options: &RestoreOptions,
@@ -39,14 +39,8 @@ pub(crate) fn run(
     let plan = Plan::checked(options, backup, snapshot, elsewhere, cluster)?;
     let mut notes = plan.notes.clone();
     notes.extend(snapshot.held_back());
-    notes.extend(schemas::note(&plan, backup, cluster));
-    // The records matter more, so they come back in any case.
-    let ids = restore_ids(&plan, backup, cluster).unwrap_or_else(|why| {
-        notes.push(format!("Flink jobs can not resume, as transactional ids are missing: {why}. Repair that, and run the restore again"));
-        0
-    });
     let work = Work::new(("restored", "partitions"), options.rate);
-    carry_out(&plan, backup, cluster, &work, &mut notes).map_err(|cause| {
+    let ids = carry_out(&plan, backup, cluster, &work, &mut notes).map_err(|cause| {
         CommandError::Unfinished {
             cause: cause.into(),
             snapshot: snapshot.number,
@@ -83,117 +77,184 @@ pub(crate) fn run(
     })
 }
 
-/// Returns how many ids the cluster has taken. A copy under another name needs none, nor does a cluster that has lost only some topics.
-fn restore_ids(
-    plan: &Plan<'_>,
-    backup: &Backup,
-    cluster: &mut Cluster,
-) -> Result<usize, CommandError> {
-    let (snapshot, files) = (plan.snapshot, &plan.snapshot.transactional_ids);
-    if files.is_empty()
-        || plan.options.rename.is_some()
-        || (cluster.introduce()?.0 == snapshot.cluster_id
-            && !plan.topics.is_empty()
-            && !plan.is_alone(cluster)?)
-    {
-        return Ok(0);
-    }
-    let work = Work::new(("restored", "files of transactional ids"), None);
-    let taken = work.run(files, cluster.others()?, |cluster, file| {
-        Ok(cluster.restore_transactional_ids(&transactional_ids::read(backup, file)?)?)
-    })?;
-    Ok(taken.into_iter().sum())
-}
-
+/// Returns how many transactional ids the cluster has taken.
 fn carry_out(
     plan: &Plan<'_>,
     backup: &Backup,
     cluster: &mut Cluster,
     work: &Work,
     notes: &mut Vec<String>,
-) -> Result<(), CommandError> {
-    if plan.topics.is_empty() {
-        // A restore that is finished leaves the rules as they are by now, unless it is asked for them.
-        if plan.snapshot.topics.is_empty() || plan.options.rules.is_some() {
-            notes.extend(rules::restore(plan, cluster)?);
-        }
-        return Ok(());
+) -> Result<usize, CommandError> {
+    let (others, has_topics) = (cluster.others()?, !plan.topics.is_empty());
+    if has_topics {
+        notes.extend(settings::restore_defaults(plan, cluster)?);
     }
-    notes.extend(settings::restore_defaults(plan, cluster)?);
-    notes.extend(schemas::leave_gap(plan, backup, cluster)?);
-    let others = cluster.others()?;
-    let begun = Work::new(("created", "topics"), None).run_by_size(
-        &plan.topics,
-        |_| 0,
-        &others,
-        |cluster, topic| {
-            let gone = || CommandError::Failed(format!("topic {} was deleted", topic.name));
-            let topic_id = cluster.begin(&topic.begin)?.ok_or_else(gone)?.id;
-            Ok((topic_id, settings::settle(plan, topic, cluster)?))
-        },
+    let of_schemas = || {
+        let cluster = &mut others();
+        let note = schemas::note(plan, backup, cluster);
+        let gap = has_topics.then(|| schemas::leave_gap(plan, backup, cluster));
+        let gap = gap.transpose().inspect_err(|_| work.abandon());
+        gap.map(|gap| [note, gap.flatten()])
+    };
+    let (beside, filled) = both(
+        || both(|| restore_ids(plan, backup, &others), of_schemas),
+        || fill_topics(plan, backup, cluster, work),
     )?;
-    let (mut ids, mut fillings) = (Vec::new(), Vec::new());
-    for (topic, (topic_id, of_settings)) in plan.topics.iter().zip(begun) {
+    let (ids, of_schemas) = beside?;
+    notes.extend(of_schemas?.into_iter().flatten());
+    // The records matter more, so they come back in any case.
+    let ids = ids.unwrap_or_else(|why| {
+        notes.push(format!("Flink jobs can not resume, as transactional ids are missing: {why}. Repair that, and run the restore again"));
+        0
+    });
+    let (fillings, of_topics) = filled?;
+    notes.extend(of_topics);
+    // The second pass checks every end, and mends a log that has lost records while the others were filled.
+    fill::check(&fillings, backup, cluster, work)?;
+    // A restore that is finished leaves the rules as they are by now, unless it is asked for them.
+    if has_topics || plan.snapshot.topics.is_empty() || plan.options.rules.is_some() {
+        notes.extend(rules::restore(plan, cluster)?);
+    }
+    if has_topics {
+        let mut topics = Vec::from_iter(fillings.iter().map(|it| it.partition.topic_id));
+        topics.dedup();
+        cluster.finish(topics)?;
+    }
+    Ok(ids)
+}
+
+/// Returns how many ids the cluster has taken. A copy under another name needs none, nor does a cluster that has lost only some topics.
+fn restore_ids(
+    plan: &Plan<'_>,
+    backup: &Backup,
+    others: &(impl Fn() -> Cluster + Sync),
+) -> Result<usize, CommandError> {
+    let (snapshot, files) = (plan.snapshot, &plan.snapshot.transactional_ids);
+    if plan.options.rename.is_some()
+        || (plan.overview.cluster_id == snapshot.cluster_id
+            && !plan.topics.is_empty()
+            && !plan.was_alone())
+    {
+        return Ok(0);
+    }
+    let work = Work::new(("restored", "files of transactional ids"), None);
+    let taken = work.run(files, others, |cluster, file| {
+        Ok(cluster.restore_transactional_ids(&transactional_ids::read(backup, file)?)?)
+    })?;
+    Ok(taken.into_iter().sum())
+}
+
+/// Creates the topics, and gives them their records, gaps and groups. Returns their partitions, and notes.
+fn fill_topics<'a>(
+    plan: &'a Plan<'_>,
+    backup: &Backup,
+    cluster: &mut Cluster,
+    work: &Work,
+) -> Result<(Vec<Filling<'a>>, Vec<String>), CommandError> {
+    let (mut fillings, mut notes) = (Vec::new(), Vec::new());
+    if plan.topics.is_empty() {
+        return Ok((fillings, notes));
+    }
+    let begin = |cluster: &mut Cluster, topic: &Planned<'_>| {
+        let gone = || CommandError::Failed(format!("topic {} was deleted", topic.name));
+        let closed = cluster.begin(&topic.begin)?.ok_or_else(gone)?;
+        Ok((closed, settings::settle(plan, topic, cluster)?))
+    };
+    let begun = each(("created", "topics"), &plan.topics, cluster, begin)?;
+    for (topic, (closed, of_settings)) in plan.topics.iter().zip(begun) {
         notes.extend(of_settings);
-        ids.push(topic_id);
         fillings.extend(topic.source.indexed().map(|(index, source)| Filling {
             name: &topic.name,
             partition: TopicPartition {
-                topic_id,
+                topic_id: closed.id,
                 partition: PartitionIndex(index),
             },
             directory: topic.source.directory(index),
             source,
             end: source.end,
+            is_new: topic.is_new,
         }));
+        cluster.note_closed(closed);
     }
     let age_ms = chronik_client::now_ms().saturating_sub(plan.snapshot.time_ms);
-    leave_gaps(&mut fillings, plan.options.skipped_offsets(age_ms), cluster)?;
-    notes.extend(groups::restore_settings(plan, cluster)?);
-    Work::new(("restored", "groups"), None).run_by_size(
-        &plan.groups,
-        |_| 0,
-        &others,
-        |cluster, it| commit(it, cluster),
+    let gaps = gaps(&mut fillings, plan.options.skipped_offsets(age_ms), cluster)?;
+    let others = cluster.others()?;
+    let (of_groups, filled) = both(
+        || restore_positions(plan, &gaps, cluster).inspect_err(|_| work.abandon()),
+        || {
+            let bytes_of = |it: &Filling<'_>| it.source.bytes();
+            work.run_in_groups(&fillings, bytes_of, others, |cluster, some| {
+                fill::fill(some, backup, cluster, work)
+            })
+        },
     )?;
-    for group in &plan.share_groups {
-        groups::restore(group, cluster)?;
-    }
-    // The second pass checks every end, and mends a log that has lost records while the others were filled.
-    for _pass in 0..2 {
-        let bytes_of = |it: &Filling<'_>| it.source.bytes();
-        work.run_in_groups(&fillings, bytes_of, &others, |cluster, some| {
-            fill::fill(some, backup, cluster, work)
-        })?;
-    }
-    notes.extend(rules::restore(plan, cluster)?);
-    Ok(cluster.finish(ids)?)
+    notes.extend(of_groups?);
+    filled.map(|()| (fillings, notes))
 }
 
-/// Leaders leave the gaps when new records come. Where the feature version does not allow that, the restore writes them itself.
-fn leave_gaps(
+/// Says where groups go on, and where new records do. Returns notes.
+fn restore_positions(
+    plan: &Plan<'_>,
+    gaps: &[(TopicPartition, Gap)],
+    cluster: &mut Cluster,
+) -> Result<Vec<String>, CommandError> {
+    let (words, others) = (("restored", "groups"), cluster.others()?);
+    let commits = || {
+        each(words, &plan.groups, &mut others(), |cluster, it| {
+            commit(plan, it, cluster)
+        })
+    };
+    let (committed, notes) = both(commits, || -> Result<_, CommandError> {
+        cluster.connect_all();
+        let notes = groups::restore_settings(plan, cluster)?;
+        each(words, &plan.share_groups, cluster, |cluster, it| {
+            groups::restore(it, cluster)
+        })?;
+        cluster.plan_gaps(gaps)?;
+        Ok(notes)
+    })?;
+    committed.and(notes)
+}
+
+/// The results for small items, which run side by side. A single one takes no new connection.
+fn each<I: Sync, T: Send>(
+    words: (&'static str, &'static str),
+    items: &[I],
+    cluster: &mut Cluster,
+    work: impl Fn(&mut Cluster, &I) -> Result<T, CommandError> + Sync,
+) -> Result<Vec<T>, CommandError> {
+    match items {
+        [item] => Ok(vec![work(cluster, item)?]),
+        _ => Work::new(words, None).run_by_size(items, |_| 0, cluster.others()?, work),
+    }
+}
+
+/// The gaps that leaders leave when new records come. Where the feature version does not allow that, the restore writes them itself.
+fn gaps(
     fillings: &mut [Filling<'_>],
     length: i64,
     cluster: &mut Cluster,
-) -> Result<(), CommandError> {
+) -> Result<Vec<(TopicPartition, Gap)>, CommandError> {
     if length == 0 {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let behind = |it: &Filling<'_>| it.source.gap_end.unwrap_or(it.end).saturating_add(length);
     if cluster.has_form(Gap::FORM)? {
         let gap = |it: &Filling<'_>| Gap::planned(Offset(it.end), Offset(behind(it)));
-        let gaps = Vec::from_iter(fillings.iter().map(|it| (it.partition, gap(it))));
-        return Ok(cluster.plan_gaps(&gaps)?);
+        return Ok(fillings.iter().map(|it| (it.partition, gap(it))).collect());
     }
     for filling in fillings {
         filling.end = behind(filling);
     }
-    Ok(())
+    Ok(Vec::new())
 }
 
 /// Commits the offsets that a group lacks, and reads them back. Members may have joined since an earlier run did so.
-fn commit(group: &Group, cluster: &mut Cluster) -> Result<(), CommandError> {
-    let lacking = plan::lacking(group, cluster)?;
+fn commit(plan: &Plan<'_>, group: &Group, cluster: &mut Cluster) -> Result<(), CommandError> {
+    let lacking = match plan.existing_groups.contains_key(&group.name) {
+        true => plan::lacking(group, cluster)?,
+        false => group.offsets.clone(),
+    };
     if lacking.is_empty() {
         return Ok(());
     }

@@ -32,6 +32,7 @@ pub(crate) fn run(
     match command {
         GroupCommand::List(args) => args.run(client),
         GroupCommand::Describe { groups, records } => {
+            client.save_round_trips();
             let described = groups.iter().map(|it| groups::describe(client, it));
             let described: Vec<_> = described.collect::<Result<_, _>>()?;
             if *records {
@@ -102,6 +103,7 @@ fn redrive(args: &RedriveArgs, client: &mut Client) -> ClientResult<Output> {
         with_finished: args.with_finished,
         execute: args.execute,
     };
+    client.save_round_trips();
     let counts = redrive.run(client)?;
     if counts.iter().any(|it| it.later > 0) {
         warn(

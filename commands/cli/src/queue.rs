@@ -66,7 +66,11 @@ impl JobArgs {
             action,
             execute: self.execute,
         };
-        let rows = change.run(client)?;
+        client.save_round_trips();
+        let (rows, failure) = change.run_partly(client)?;
+        if failure.is_some() {
+            return partly_done(Table::of(&rows), failure);
+        }
         if rows.is_empty() {
             warn("the group has no such record that is unfinished or waiting");
         }

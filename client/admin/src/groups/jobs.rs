@@ -66,6 +66,7 @@ described! {
 
 /// Offsets from a first one to an end, with their result.
 type Outcome = (Offset, Offset, &'static str);
+type Outcomes = BTreeMap<PartitionIndex, Vec<Outcome>>;
 
 impl Jobs {
     /// From the arguments of a caller.
@@ -112,6 +113,18 @@ impl JobChange {
     /// # Errors
     /// Those of [`Client::call`], and [`ClientError::Refused`] with the reason and what to do.
     pub fn run(&self, client: &mut Client) -> ClientResult<Vec<ChangedJobs>> {
+        let (rows, failure) = self.run_partly(client)?;
+        failure.map_or(Ok(rows), Err)
+    }
+
+    /// [`Self::run`] that also has the results of the other partitions, if the change fails in some.
+    ///
+    /// # Errors
+    /// Those of [`Self::run`] that leave no results.
+    pub fn run_partly(
+        &self,
+        client: &mut Client,
+    ) -> ClientResult<(Vec<ChangedJobs>, Option<ClientError>)> {
         let partitions = match &self.jobs {
             Jobs::At(index, _) => vec![*index],
             Jobs::WithKey(_, index) => Vec::from_iter(*index),
@@ -129,7 +142,7 @@ impl JobChange {
             index,
             verb,
         }));
-        let mut by_partition = BTreeMap::new();
+        let (mut by_partition, mut failure) = (BTreeMap::new(), None);
         match &self.jobs {
             Jobs::At(_, all) => {
                 let span = (Offset(*all.start()), Offset(*all.end()).next());
@@ -137,7 +150,9 @@ impl JobChange {
                     by_partition.insert(place.index, self.at(client, place, span)?);
                 }
             }
-            Jobs::WithKey(key, _) => by_partition = self.with_key(client, &places, key)?,
+            Jobs::WithKey(key, _) => {
+                (by_partition, failure) = self.with_key(client, &places, key)?
+            }
         }
         let mut rows = Vec::<ChangedJobs>::new();
         for (index, mut outcomes) in by_partition {
@@ -159,7 +174,7 @@ impl JobChange {
                     }),
             );
         }
-        Ok(rows)
+        Ok((rows, failure))
     }
 
     fn at(
@@ -215,9 +230,10 @@ impl JobChange {
         client: &mut Client,
         places: &[Place<'_>],
         key: &[u8],
-    ) -> ClientResult<BTreeMap<PartitionIndex, Vec<Outcome>>> {
+    ) -> ClientResult<(Outcomes, Option<ClientError>)> {
         let whole = Vec::from_iter(places.iter().map(|it| (*it, vec![ALL_OFFSETS])));
-        let mut looks = Place::change_all(client, RecordAction::Look, &whole)?;
+        let looks = Place::change_all(client, RecordAction::Look, &whole)?;
+        let mut looks = looks.into_iter().collect::<ClientResult<Vec<_>>>()?;
         for (all, _) in &mut looks {
             all.spans.retain(|it| !it.is_finished());
         }
@@ -247,8 +263,15 @@ impl JobChange {
             }
         }
         let changed = Place::change_all(client, self.asked(RecordAction::CancelFree), &changes)?;
-        let mut outcomes = BTreeMap::<_, Vec<_>>::new();
-        for ((index, some), (before, is_repeat)) in chunks.into_iter().zip(changed) {
+        let (mut outcomes, mut failures) = (Outcomes::new(), BTreeMap::new());
+        for ((index, some), changed) in chunks.into_iter().zip(changed) {
+            let (before, is_repeat) = match changed {
+                Ok(changed) => changed,
+                Err(error) => {
+                    failures.entry(index).or_insert(error);
+                    continue;
+                }
+            };
             let of_records = some.into_iter().map(|(offset, timestamp_ms)| {
                 let standing = span_at(&before.spans, offset)
                     .map(|it| it.of((offset, timestamp_ms), Some(key), &before.parked));
@@ -257,7 +280,27 @@ impl JobChange {
             });
             outcomes.entry(index).or_default().extend(of_records);
         }
-        Ok(outcomes)
+        let failure = self.failure(failures, !outcomes.is_empty());
+        Ok((outcomes, failure))
+    }
+
+    /// The first failure. It names all partitions that have one, since the others were changed all the same.
+    fn failure(
+        &self,
+        mut failures: BTreeMap<PartitionIndex, ClientError>,
+        has_results: bool,
+    ) -> Option<ClientError> {
+        let failed = Vec::from_iter(failures.keys().map(|it| it.0.to_string())).join(", ");
+        let (_, error) = failures.pop_first()?;
+        if !self.execute || !has_results {
+            return Some(error);
+        }
+        let done = format!(". The change is made, except perhaps in these partitions: {failed}");
+        let ClientError::Refused { next, .. } = &error else {
+            return Some(ClientError::cannot("change all records", error).advising(done));
+        };
+        let advice = format!("{next}{done}");
+        Some(error.advising(advice))
     }
 
     /// What the leader is asked, if that is how it cancels.

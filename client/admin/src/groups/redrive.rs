@@ -17,8 +17,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use chronik_client::{
-    Client, ClientError, ClientResult, Isolation, KnownOffsets, call_coordinator, check, described,
-    parse_offset, parse_partition, parse_topic,
+    Client, ClientError, ClientResult, Isolation, KnownOffsets, LogMark, call_coordinator, check,
+    described, offsets_at_once, parse_offset, parse_partition, parse_topic,
 };
 use chronik_client_core::calls::{self, CommittedOffset, EARLIEST, IfMissing, LATEST};
 use chronik_model::batch::{Header, OwnedRecord, RecordView};
@@ -27,7 +27,9 @@ use serde::Serialize;
 
 use self::taken::Taken;
 use super::reads::Reads;
-use super::{Copier, CopyOutcome, RecordCopy, TopicSelection, shared, stored_offsets};
+use super::{
+    Committed, Copier, CopyOutcome, RecordCopy, Stored, TopicSelection, shared, stored_offsets,
+};
 use crate::configs::{self, ConfigResource};
 pub use letters::{DeadLetter, DeadLetters, dead_letters};
 
@@ -37,8 +39,10 @@ const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
 /// Copies are written once so many bytes of them wait.
 const PENDING_BYTES: usize = 1 << 20;
-/// Most partitions of one commit, which becomes one batch.
-const COMMITS_AT_ONCE: usize = 200;
+/// Of one commit, which becomes one batch.
+const COMMIT_BYTES: usize = 512 << 10;
+/// Of the record for one offset, without its group, topic and metadata.
+const OFFSET_BYTES: usize = 64;
 
 /// What is copied where.
 #[derive(Debug, Clone)]
@@ -165,6 +169,7 @@ impl Redrive {
     /// [`ClientError::Refused`] if neither a share group nor a dead letter has the name of the group.
     pub fn run(&self, client: &mut Client) -> ClientResult<Vec<Redriven>> {
         let mut given_up = shared::starts(client, &self.group)?;
+        let (originals, has_starts) = (Originals::at(&given_up), !given_up.is_empty());
         let takes_given_up = self.from.is_none() && self.dead_letter.is_none();
         given_up.retain(|(_, (_, stored))| takes_given_up && stored.kept.is_some());
         let from = match (self.from.clone()).map_or_else(|| letters_topic(client, &self.group), Ok)
@@ -172,13 +177,15 @@ impl Redrive {
             Err(ClientError::Usage(_)) if !given_up.is_empty() => None,
             from => Some(from?),
         };
+        let read = originals.sources.keys().map(|it| &it.0);
+        client.learn_topics(read.chain(&from).chain(&self.to).chain(&self.topic))?;
         for name in self.to.iter().chain(&self.topic) {
             client.topic(name, IfMissing::Fail)?;
         }
         if let Some(from) = &from {
-            self.check_letters(client, from)?;
+            self.check_letters(client, from, has_starts)?;
         }
-        let mut run = Run::new(self, client)?;
+        let mut run = Run::new(self, client, originals);
         run.take_all_given_up(given_up)?;
         if let Some(from) = &from {
             run.take_letters(from)?;
@@ -186,13 +193,19 @@ impl Redrive {
         Ok(run.counts.into_values().collect())
     }
 
-    fn check_letters(&self, client: &mut Client, from: &TopicName) -> ClientResult<()> {
+    /// A group that `has_starts` in some partitions exists.
+    fn check_letters(
+        &self,
+        client: &mut Client,
+        from: &TopicName,
+        has_starts: bool,
+    ) -> ClientResult<()> {
         if self.to.as_ref() == Some(from) {
             return Err(ClientError::Usage(format!(
                 "{from} has the dead letters. Name another topic with --to"
             )));
         }
-        if shared::ask(client, &self.group)?.is_some() {
+        if has_starts || shared::ask(client, &self.group)?.is_some() {
             return Ok(());
         }
         // Dead letters outlive their group.
@@ -205,7 +218,7 @@ impl Redrive {
             execute: false,
             ..self.clone()
         };
-        let mut run = Run::new(&survey, client)?;
+        let mut run = Run::new(&survey, client, Originals::at(&[]));
         run.take_letters(from)?;
         if run.counts.is_empty() {
             let what = format!("redrive group {}", self.group);
@@ -218,10 +231,10 @@ impl Redrive {
 }
 
 impl<'a> Run<'a> {
-    fn new(redrive: &'a Redrive, client: &'a mut Client) -> ClientResult<Self> {
-        Ok(Self {
+    const fn new(redrive: &'a Redrive, client: &'a mut Client, originals: Originals) -> Self {
+        Self {
             redrive,
-            originals: Originals::of(client, &redrive.group)?,
+            originals,
             client,
             pending: BTreeMap::new(),
             pending_bytes: 0,
@@ -229,7 +242,7 @@ impl<'a> Run<'a> {
             unwritten: BTreeMap::new(),
             failure: None,
             counts: BTreeMap::new(),
-        })
+        }
     }
 
     fn take_letters(&mut self, from: &TopicName) -> ClientResult<()> {
@@ -264,12 +277,8 @@ impl<'a> Run<'a> {
         while !wanted.is_empty() {
             let (mut pieces, mut bytes, mut failure) = (Vec::new(), 0, None);
             for part in &mut wanted {
-                match read_letters(
-                    self.client,
-                    &mut reads,
-                    (from, part.index),
-                    part.left.clone(),
-                ) {
+                let place = (from, part.index);
+                match read_letters(self.client, &mut reads, place, part.left.clone()) {
                     Ok((letters, behind)) => {
                         bytes += letters.iter().map(OwnedRecord::size_bytes).sum::<usize>();
                         part.left.start = behind;
@@ -317,21 +326,14 @@ impl<'a> Run<'a> {
             }
         }
         let stored = match redrive.execute {
-            true => parts
-                .chunks(COMMITS_AT_ONCE)
-                .try_for_each(|some| store(self.client, &redrive.group, topic, some)),
+            true => store(self.client, &redrive.group, topic, parts),
             false => Ok(()),
         };
         self.failure.take().map_or(stored, Err)
     }
 
     fn take_piece(&mut self, part: &mut Part, letters: &[OwnedRecord]) {
-        let (
-            redrive,
-            Part {
-                taken, since, left, ..
-            },
-        ) = (self.redrive, part);
+        let (redrive, taken, since) = (self.redrive, &mut part.taken, &mut part.since);
         for letter in letters.iter().map(OwnedRecord::view) {
             let Some(origin) = origin(&letter, &redrive.group) else {
                 continue;
@@ -345,7 +347,7 @@ impl<'a> Run<'a> {
             }
         }
         if taken.reaches(*since) {
-            taken.add(*since..left.start);
+            taken.add(*since..part.left.start);
         }
     }
 
@@ -470,36 +472,31 @@ impl<'a> Run<'a> {
         match pending.copy.outcome {
             CopyOutcome::Refused(error) => {
                 (counts.refused, counts.refusal) = (counts.refused + 1, Some(error.to_string()));
-                self.unwritten
-                    .entry(pending.piece)
-                    .or_default()
-                    .push(pending.offset);
             }
-            CopyOutcome::Unwritten if execute => self
-                .unwritten
-                .entry(pending.piece)
-                .or_default()
-                .push(pending.offset),
-            CopyOutcome::Unwritten | CopyOutcome::Written => match pending.is_original {
-                true => counts.originals += 1,
-                false => counts.copies += 1,
-            },
+            CopyOutcome::Unwritten if execute => {}
+            CopyOutcome::Unwritten | CopyOutcome::Written => {
+                counts.originals += u64::from(pending.is_original);
+                counts.copies += u64::from(!pending.is_original);
+                return;
+            }
         }
+        let unwritten = self.unwritten.entry(pending.piece).or_default();
+        unwritten.push(pending.offset);
     }
 }
 
 impl Originals {
-    fn of(client: &mut Client, group: &str) -> ClientResult<Self> {
-        let sources = shared::starts(client, group)?.into_iter();
-        let sources = sources.filter_map(|(it, (_, stored))| {
+    /// Of a group with these start offsets.
+    fn at(starts: &[(Committed, (i64, Stored))]) -> Self {
+        let sources = starts.iter().filter_map(|(it, (_, stored))| {
             let first = stored.first_unfinished.filter(|_| it.offset >= 0)?;
-            Some(((it.topic, it.partition), Offset(first)))
+            Some(((it.topic.clone(), it.partition), Offset(first)))
         });
-        Ok(Self {
+        Self {
             sources: sources.into_btree(),
             last_read: None,
             reads: Reads::new(Isolation::ReadUncommitted, []),
-        })
+        }
     }
 
     /// These places are likely to be looked for next.
@@ -563,14 +560,17 @@ fn store(client: &mut Client, group: &str, topic: &TopicName, parts: &[Part]) ->
         metadata: it.taken.metadata(),
     }));
     let group = progress_group(group);
-    let call = calls::commit_offsets_for_good(&group, &places);
-    let failed = call_coordinator(client, &group, &call, Vec::clone)?;
-    let what = format!("store what is redriven in group {group}");
-    check(
-        failed.into_iter().find(|it| *it != 0).unwrap_or(0),
-        None,
-        what,
-    )
+    let longest = places.iter().map(|it| it.metadata.len()).max().unwrap_or(0);
+    let each_bytes = OFFSET_BYTES + group.len() + topic.as_str().len() + longest;
+    let what = &format!("store what is redriven in group {group}");
+    for some in places.chunks((COMMIT_BYTES / each_bytes).max(1)) {
+        let call = calls::commit_offsets_for_good(&group, some);
+        let failed = call_coordinator(client, &group, &call, Vec::clone)?;
+        failed
+            .into_iter()
+            .try_for_each(|it| check(it, None, what))?;
+    }
+    Ok(())
 }
 
 /// The topic that the settings of a group name for its dead letters.
@@ -592,9 +592,16 @@ fn parts(
     let mut parts = Vec::new();
     let names = TopicSelection::resolve(client, &[TopicSelection::whole(topic)])?;
     let mut known = KnownOffsets::new(names.clone(), Isolation::ReadUncommitted);
-    for (_, index) in names {
-        let start = known.get(client, (topic, index), EARLIEST)?;
-        let log = start..known.get(client, (topic, index), LATEST)?;
+    let (routed, marks) = (
+        client.route(names)?,
+        [EARLIEST, LATEST].map(LogMark::uncommitted),
+    );
+    for (((_, index), _), told) in routed.iter().zip(offsets_at_once(client, &routed, &marks)) {
+        let (index, mut ask) = (*index, |time| known.get(client, (topic, *index), time));
+        let log = match told.as_deref() {
+            Ok(&[start, end]) => start..end,
+            Ok(_) | Err(_) => ask(EARLIEST)?..ask(LATEST)?,
+        };
         let is_own = |it: &&CommittedOffset| it.topic == topic.as_str() && it.partition == index.0;
         let taken = Taken::new(stored.iter().find(is_own), &log);
         parts.push((index, log, taken));

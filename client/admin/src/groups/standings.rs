@@ -54,11 +54,12 @@ impl Place<'_> {
     }
 
     /// [`Self::change`] for each, with all requests under way together. One that fails for a passing reason is repeated alone.
+    /// After the outer error, nothing was sent.
     pub(super) fn change_all(
         client: &mut Client,
         action: RecordAction,
         all: &[(Self, Spans)],
-    ) -> ClientResult<Vec<(Standings, bool)>> {
+    ) -> ClientResult<Vec<ClientResult<(Standings, bool)>>> {
         let routed = client.route(Vec::from_iter(
             all.iter().map(|it| (it.0.topic.clone(), it.0.index)),
         ))?;
@@ -67,14 +68,18 @@ impl Place<'_> {
             .map(|(place, spans)| place.request(action, spans));
         let calls = Vec::from_iter(routed.into_iter().map(|it| it.1).zip(requests));
         let answers = all.iter().zip(client.call_all(&calls, InFlight::READS));
+        let (may_pass, mut is_stuck) =
+            (|it: &ClientError| it.is_transient() || it.may_pass(), false);
         let changed = answers.map(|((place, spans), answer)| match place.standings(answer) {
-            Err(error) if error.is_transient() || error.may_pass() => {
-                let (before, _) = place.change(client, action, spans)?;
-                Ok((before, action != RecordAction::Look))
+            Err(error) if may_pass(&error) && !is_stuck => {
+                let again = place.change(client, action, spans);
+                // Patience runs out only once.
+                is_stuck = again.as_ref().is_err_and(may_pass);
+                Ok((again?.0, action != RecordAction::Look))
             }
             before => Ok((before?, false)),
         });
-        changed.collect()
+        Ok(changed.collect())
     }
 
     fn request(

@@ -5,9 +5,9 @@ use std::fmt::Display;
 
 use chronik_cli::CommandError;
 use chronik_cli::transfer::cluster::{Cluster, Read, SharedReads};
-use chronik_cli::transfer::work::Work;
+use chronik_cli::transfer::work::{Work, both};
 use chronik_client::calls::PartitionName;
-use chronik_client::{Aborted, ClientError, EARLIEST, LATEST, LogMark, now_ms};
+use chronik_client::{Aborted, ClientError, ClientResult, EARLIEST, LATEST, LogMark, now_ms};
 use chronik_model::batch::batches;
 use chronik_model::config::TopicTiering;
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
@@ -104,25 +104,28 @@ impl Copier<'_> {
     /// The copies, in the order of the jobs.
     pub(super) fn copy_all(
         &self,
-        cluster: &mut Cluster,
+        (cluster, spare): (&mut Cluster, &mut Cluster),
         jobs: &[Job<'_>],
     ) -> Result<Vec<Copied>, CommandError> {
-        let (mut planned, mut lasts) = (Vec::new(), BTreeMap::new());
+        let (mut planned, mut tails, mut lasts) = (Vec::new(), Vec::new(), BTreeMap::new());
         for (job, extent) in jobs
             .iter()
             .filter_map(|it| Some((it, it.extent.as_ref().ok()?)))
         {
             let name = (job.topic.topic_name(), PartitionIndex(job.index));
-            let last = self.previous(job).and_then(|it| it.files.last());
+            let last =
+                (self.previous(job)).and_then(|it| lasting_files(it, extent.start).next_back());
             lasts.extend(last.map(|it| (name.clone(), (it.last_epoch, it.end))));
             let from = last.map_or(extent.start, |it| it.end.max(extent.start));
+            let tail = Offset(extent.stable_end)..Offset(extent.end);
+            tails.extend((!tail.is_empty()).then(|| (name.clone(), tail)));
             planned.push((name, Offset(from)..Offset(extent.stable_end)));
         }
         let others = cluster.others()?;
-        let ahead = Ahead {
-            histories: cluster.known_histories(&lasts),
-            reads: SharedReads::new(std::mem::replace(cluster, others()), planned, self.work),
-        };
+        let own = std::mem::replace(cluster, others());
+        let reads = SharedReads::with_tails(own, (planned, tails), self.work);
+        let (histories, ()) = both(|| spare.known_histories(&lasts), || reads.begin())?;
+        let ahead = Ahead { reads, histories };
         let bytes_of = |job: &Job<'_>| self.likely_bytes(job);
         let copies = self
             .work
@@ -276,15 +279,7 @@ impl Copy<'_> {
         if previous.end < start {
             return Ok(Some(lost(previous.end, start)));
         }
-        // The objects of a hole may have been restored.
-        let hole = previous.holes.iter().find(|it| it.1 > start);
-        let files: Vec<_> = previous
-            .files
-            .iter()
-            .filter(|it| it.end > start && hole.is_none_or(|hole| it.end <= hole.0))
-            .filter(|it| previous.stable_end.is_none_or(|end| it.end <= end))
-            .cloned()
-            .collect();
+        let files: Vec<_> = lasting_files(previous, start).cloned().collect();
         let Some(last) = files.last().map(|it| (it.last_epoch, it.end)) else {
             return Ok(None);
         };
@@ -343,7 +338,7 @@ impl Copy<'_> {
         let mut uncommitted = Uncommitted::default();
         while from < end {
             let before = from;
-            match cluster.fetch_uncommitted(named, from)? {
+            match self.ahead.reads.fetch_uncommitted(cluster, named, from)? {
                 Read::Batches(bytes, _) => {
                     self.copier.work.spend(bytes.len())?;
                     for batch in batches(&bytes).flatten() {
@@ -383,7 +378,7 @@ impl Copy<'_> {
             }
             let named = (&self.name, self.job.index);
             let read = match uncommitted {
-                Some(_) => cluster.fetch_uncommitted(named, from),
+                Some(_) => self.ahead.reads.fetch_uncommitted(cluster, named, from),
                 None => self.ahead.reads.fetch(cluster, named, from, may_be_empty),
             };
             let read = match read {
@@ -448,11 +443,12 @@ impl Copy<'_> {
                 continue;
             }
             if let Some(last) = self.last {
-                // Only a new leader takes records back. Batches from before leader epochs have none.
-                let is_of_new_leader = epoch != last.0 && last.0 >= 0;
+                // What was read ahead behind the stable end may be of a history that the batches before it have replaced.
+                let is_older = uncommitted.is_some() && (0..last.0).contains(&epoch);
+                // The batches of one read have one history.
                 if base < last.1
-                    || (is_of_new_leader
-                        && !cluster.has_history((&self.name, self.job.index), last)?)
+                    || is_older
+                    || (next == from && !self.follows(cluster, last, epoch)?)
                 {
                     return Ok(Some(Pass::HistoryCut));
                 }
@@ -476,6 +472,19 @@ impl Copy<'_> {
                 "its leader sends no whole batch for offset {from}"
             )))
         }
+    }
+
+    /// Whether the log in which a batch of `epoch` was read has the `last` batch of the copy.
+    fn follows(&self, cluster: &mut Cluster, last: (i32, i64), epoch: i32) -> ClientResult<bool> {
+        // Only a new leader takes records back. Batches from before leader epochs have none.
+        if epoch == last.0 || last.0 < 0 {
+            return Ok(true);
+        }
+        // The leader of the cut was asked at the start.
+        let name = (self.name.clone(), PartitionIndex(self.job.index));
+        let is_known =
+            epoch == self.job.leader_epoch && self.ahead.histories.contains(&(name, last));
+        Ok(is_known || cluster.has_history((&self.name, self.job.index), last)?)
     }
 
     /// Stores the open batches, if there are any.
@@ -516,6 +525,15 @@ impl Copy<'_> {
     fn unreadable(&self, why: impl Display) -> CommandError {
         CommandError::Cluster(ClientError::cannot("read it", why))
     }
+}
+
+/// The files of an earlier copy that a later one may keep, if its log begins at `start`.
+fn lasting_files(previous: &Partition, start: i64) -> impl DoubleEndedIterator<Item = &DataFile> {
+    // The objects of a hole may have been restored.
+    let hole = previous.holes.iter().find(|it| it.1 > start);
+    let ends = hole.map(|it| it.0).into_iter().chain(previous.stable_end);
+    let end = ends.min().unwrap_or(i64::MAX);
+    (previous.files.iter()).filter(move |it| start < it.end && it.end <= end)
 }
 
 /// The note for offsets that were deleted before they were read.

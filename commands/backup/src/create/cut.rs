@@ -1,19 +1,26 @@
 //! A consistent cut: the topics, the group offsets and the ends of the partitions, read while no transaction commits.
 //!
 //! ```text
-//! ends of __transaction_state | groups, topics, ends of partitions | commits under way | ends of __transaction_state
+//! ends of __transaction_state | groups, and commits under way | topics | ends of partitions | ends of __transaction_state
 //! ```
 //!
-//! A coordinator writes its decision before the first marker, and another record after the last. So if its log has not grown, and no
-//! commit is under way, each committed transaction has all of its markers below the ends, and its offsets are among those that were
-//! read. All other transactions have no commit marker there, and the copy leaves them out.
+//! A coordinator writes its decision before the first marker, and another record after the last. So if its log has the same
+//! leaders and ends at both times, and no commit is under way at some moment between them, none is at any. Each committed transaction
+//! then has all of its markers below the ends, and its offsets are among those that were read. All other transactions have no commit
+//! marker there, and the copy leaves them out.
+//!
+//! Each step waits for the answers of the one before. Brokers keep no order between the requests for different partitions.
 //!
 //! A busy cluster has no such moment, so Chronik is asked to pause transactions. The check does not rely on that pause.
 
 use std::time::Duration;
 
 use chronik_cli::CommandError;
-use chronik_cli::transfer::cluster::{Cluster, Overview, coordinator_epochs};
+use chronik_cli::transfer::cluster::{
+    Cluster, Overview, Owner, TransactionLog, coordinator_epochs,
+};
+use chronik_cli::transfer::state::Settings;
+use chronik_cli::transfer::work::both;
 use chronik_client::{ClientError, ClientResult, EARLIEST, LATEST, LogMark, Topic, now_ms, system};
 
 use super::groups::Groups;
@@ -26,6 +33,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 const FINISH: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(2);
 const IN_PART: &str = "transactions may be in the snapshot in part";
+const NO_COMMIT: &str = "find a moment without a commit";
 
 /// What a cluster had at one moment.
 #[derive(Debug)]
@@ -43,7 +51,14 @@ pub(super) struct Cut<'a> {
     pub(super) omissions: Omissions<'a>,
     /// Why it may not be consistent.
     doubt: Option<ClientError>,
+    /// As it was before the cut, if that is known.
+    log: TransactionLog,
+    /// See [`Self::take_settings`]. Only the first reading has them, so that no pause lasts longer for them.
+    settings: Option<ClientResult<TopicSettings>>,
 }
+
+/// [`Cluster::settings`] of each topic.
+type TopicSettings = Vec<(Settings, Settings)>;
 
 /// The offsets of one partition, in this order.
 #[derive(Debug, Clone, Copy)]
@@ -68,27 +83,27 @@ impl Extent {
 }
 
 impl<'a> Cut<'a> {
-    /// Reads the cluster until one reading is consistent. The first begins with `overview`, if there is one.
+    /// Reads the cluster until one reading is consistent. The first begins with `overview`, if there is one. `spare` asks what
+    /// need not wait. `before_ends` is called before the ends of partitions are read, and returns the topic of the registry.
     pub(super) fn take(
         args: &'a CreateArgs,
-        cluster: &mut Cluster,
-        registry_topic: &dyn Fn() -> String,
+        (cluster, spare): (&mut Cluster, &mut Cluster),
+        before_ends: &dyn Fn() -> String,
         overview: Option<&Overview>,
     ) -> Result<Self, CommandError> {
-        let mut retry = cluster.retry();
-        let cut = Self::read(args, cluster, registry_topic, overview)?;
+        let cut = Self::read(args, (cluster, spare), before_ends, overview)?;
         if cut.doubt.is_none() || !cluster.may_have_transactions(&cut.topics) {
             return Ok(cut);
         }
         if cut.is_settled() {
             return cut.accept(None);
         }
-        let refusal = cluster.pause_transactions(PAUSE).err();
+        let (mut retry, refusal) = (cluster.retry(), cluster.pause_transactions(PAUSE).err());
         if refusal.is_none() {
-            await_commits(cluster);
+            await_commits(cluster, &cut.log);
         }
         let cut = loop {
-            let cut = Self::read(args, cluster, registry_topic, None);
+            let cut = Self::read(args, (cluster, spare), before_ends, None);
             if cut.as_ref().ok().is_none_or(Self::is_settled) || !retry.again() {
                 break cut;
             }
@@ -98,33 +113,53 @@ impl<'a> Cut<'a> {
         cut?.accept(refusal)
     }
 
+    /// The settings of its topics.
+    pub(super) fn take_settings(&mut self, cluster: &mut Cluster) -> ClientResult<TopicSettings> {
+        (self.settings.take()).unwrap_or_else(|| read_settings(cluster, &self.topics))
+    }
+
     fn read(
         args: &'a CreateArgs,
-        cluster: &mut Cluster,
-        registry_topic: &dyn Fn() -> String,
+        (cluster, spare): (&mut Cluster, &mut Cluster),
+        before_ends: &dyn Fn() -> String,
         overview: Option<&Overview>,
     ) -> Result<Self, CommandError> {
         let (mut notes, mut omissions) = (Vec::new(), Omissions::new(args));
-        let before = match overview.is_some_and(|it| it.lacks_transactions) {
-            true => Ok(Vec::new()),
-            false => cluster.transaction_log_ends(),
+        let before = match overview {
+            Some(it) if it.lacks_transactions => Ok(TransactionLog::default()),
+            Some(it) => cluster.transaction_log(&it.topics),
+            None => cluster.transaction_log(&[]),
         };
-        let listed = overview.and_then(|it| cluster.groups_at_once(&it.topics));
-        let epochs = overview
-            .filter(|_| listed.is_some())
-            .map(|it| coordinator_epochs(&it.topics));
+        let mut epochs = None;
         // Groups come before the topics and the ends, so that every committed offset lies within the records.
-        let groups = Groups::read(cluster, listed, args.allow_missing, &mut omissions)?;
-        let topics = cluster.topics()?;
-        if epochs.is_some_and(|it| it != coordinator_epochs(&topics)) {
-            return Self::read(args, cluster, registry_topic, None);
+        let groups = || {
+            let listed = overview.and_then(|it| cluster.groups_at_once(&it.topics).ok());
+            epochs = (listed.as_ref().and(overview)).map(|it| coordinator_epochs(&it.topics));
+            Groups::read(cluster, listed, args.allow_missing, &mut omissions)
+        };
+        let (no_commit, groups) = both(|| check_no_commit(spare, &before), groups)?;
+        let mut groups = groups?;
+        let states = || groups.read_states(cluster, &mut omissions);
+        let (all, states) = both(|| spare.topics(), states)?;
+        let (all, states) = (all?, states?);
+        if epochs.is_some_and(|it| it != coordinator_epochs(&all)) {
+            return Self::read(args, (cluster, spare), before_ends, None);
         }
-        let registry_topic = &registry_topic();
-        let (topics, unselected) = select(args, topics, registry_topic, &mut notes)?;
-        cluster.note_topics(&topics);
+        cluster.note_topics(&all);
+        spare.note_topics(&all);
+        let registry_topic = &before_ends();
+        let (topics, unselected) = select(args, &all, registry_topic, &mut notes)?;
+        let beside = || {
+            groups.add_states(spare, states);
+            overview.map(|_| read_settings(spare, &topics))
+        };
         let time_ms = now_ms();
-        let extents = extents_at_once(cluster, &topics, registry_topic)
-            .unwrap_or_else(|| extents(cluster, &topics, registry_topic));
+        let (settings, (extents, doubt)) = both(beside, || {
+            let extents = extents_at_once(cluster, &topics, registry_topic)
+                .unwrap_or_else(|| extents(cluster, &topics, registry_topic));
+            let is_same = |log| check_same_log(cluster, log, &all);
+            (extents, no_commit.and_then(is_same).err())
+        })?;
         Ok(Self {
             time_ms,
             topics,
@@ -133,7 +168,9 @@ impl<'a> Cut<'a> {
             groups,
             notes,
             omissions,
-            doubt: before.and_then(|it| check_no_commit(cluster, &it)).err(),
+            doubt,
+            log: before.unwrap_or_default(),
+            settings,
         })
     }
 
@@ -155,25 +192,39 @@ impl<'a> Cut<'a> {
     }
 }
 
-/// `before` are the ends of `__transaction_state` before the cut was read.
-fn check_no_commit(cluster: &mut Cluster, before: &[i64]) -> ClientResult<()> {
-    let what = "find a moment without a commit";
-    // In this order, a commit that finishes meanwhile is either listed or has moved an end.
-    if !before.is_empty()
-        && let Some(id) = cluster.unfinished_commit()?
-    {
+/// It also connects the client, while another one is busy.
+fn check_no_commit<'a>(
+    cluster: &mut Cluster,
+    before: &'a ClientResult<TransactionLog>,
+) -> ClientResult<&'a TransactionLog> {
+    cluster.connect_all();
+    let log = before.as_ref().map_err(ClientError::clone)?;
+    cluster.unfinished_commit(log)?.map_or(Ok(log), |id| {
         let why = format!("transactional id {id:?} is committing");
-        return Err(ClientError::cannot(what, why));
-    }
-    match cluster.transaction_log_ends()? == before {
+        Err(ClientError::cannot(NO_COMMIT, why))
+    })
+}
+
+/// `topics` were read after the commits under way. So if they have the same coordinators, those have listed all.
+fn check_same_log(
+    cluster: &mut Cluster,
+    before: &TransactionLog,
+    topics: &[Topic],
+) -> ClientResult<()> {
+    match cluster.transaction_log(topics)? == *before {
         true => Ok(()),
-        false => Err(ClientError::cannot(what, "transactions go on")),
+        false => Err(ClientError::cannot(NO_COMMIT, "transactions go on")),
     }
 }
 
-fn await_commits(cluster: &mut Cluster) {
+fn read_settings(cluster: &mut Cluster, topics: &[Topic]) -> ClientResult<TopicSettings> {
+    let owners = Vec::from_iter(topics.iter().map(|it| Owner::Topic(&it.name)));
+    cluster.settings_of_each(&owners).collect()
+}
+
+fn await_commits(cluster: &mut Cluster, log: &TransactionLog) {
     let began = system::now();
-    while matches!(cluster.unfinished_commit(), Ok(Some(_))) && system::since(began) < FINISH {
+    while matches!(cluster.unfinished_commit(log), Ok(Some(_))) && system::since(began) < FINISH {
         system::sleep(POLL);
     }
 }
@@ -181,11 +232,11 @@ fn await_commits(cluster: &mut Cluster) {
 /// The topics that are copied, and the names of the others. The cluster's own are neither.
 fn select(
     args: &CreateArgs,
-    mut topics: Vec<Topic>,
+    all: &[Topic],
     registry_topic: &str,
     notes: &mut Vec<String>,
 ) -> Result<(Vec<Topic>, Vec<String>), CommandError> {
-    let names = topics.iter().map(|it| it.name.as_str());
+    let (names, mut topics) = (all.iter().map(|it| it.name.as_str()), all.to_vec());
     notes.extend(args.topics.idle_exclusions(names));
     topics.retain(|it| !it.internal && !it.name.is_internal());
     if let Some(pattern) = args

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use chronik_cli::CommandError;
-use chronik_cli::transfer::cluster::{Cluster, Listed, Owner};
+use chronik_cli::transfer::cluster::{Cluster, Listed, Owner, Positions, ShareReading};
 use chronik_cli::transfer::state::{Settings, SharePartition};
-use chronik_model::{IntoBTree, Offset, TopicId};
+use chronik_model::{IntoBTree, Offset};
 
 use super::omissions::{Omissions, is_denial, without_snapshot};
 use crate::snapshot::{Group, ShareGroup, Snapshot};
@@ -14,13 +14,13 @@ use crate::snapshot::{Group, ShareGroup, Snapshot};
 #[derive(Debug, Default)]
 pub(super) struct Groups {
     consumers: Vec<Group>,
-    shares: Vec<ShareGroup>,
+    shares: Vec<(String, Positions)>,
     /// Why some may be absent.
     missing: Option<String>,
 }
 
 impl Groups {
-    /// Without `listed` it lists them itself.
+    /// Without `listed` it lists them itself. Share groups have only their start offsets as yet.
     pub(super) fn read(
         cluster: &mut Cluster,
         listed: Option<BTreeMap<String, Listed>>,
@@ -40,12 +40,12 @@ impl Groups {
             }
             Err(error) => return Err(without_snapshot(&error)),
         };
-        let (mut known, mut shares) = (cluster.committed_at_once(&listed), Vec::new());
+        let mut known = cluster.committed_at_once(&listed);
         for (name, group) in listed {
             let read = if group.is_share {
                 let starts = known.starts.remove(&name);
                 let starts = starts.map_or_else(|| cluster.share_starts(&name), Ok);
-                starts.map(|starts| shares.push((name, starts)))
+                starts.map(|starts| all.shares.push((name, starts)))
             } else {
                 let offsets = known.offsets.remove(&name);
                 let offsets = offsets.map_or_else(|| cluster.committed(&name), Ok);
@@ -60,12 +60,34 @@ impl Groups {
                 Err(error) => return Err(without_snapshot(&error)),
             }
         }
-        let outcomes = cluster.add_share_ranges(&mut shares);
-        for ((name, positions), ranges) in shares.into_iter().zip(outcomes) {
-            all.shares
-                .push(share_group(name, positions, ranges, omissions)?);
-        }
         Ok(all)
+    }
+
+    /// What [`Self::add_states`] needs.
+    pub(super) fn read_states(
+        &self,
+        cluster: &mut Cluster,
+        omissions: &mut Omissions<'_>,
+    ) -> Result<Vec<ShareReading>, CommandError> {
+        let readings = cluster.read_share_states(&self.shares);
+        for ((name, _), reading) in self.shares.iter().zip(&readings) {
+            let Err(why) = reading.outcome() else {
+                continue;
+            };
+            let line = format!(
+                "share group {name} has only its start offsets, so a restore repeats some finished or cancelled records: {why}"
+            );
+            match why == Cluster::LACKS_CLUSTER_ACTION {
+                true => omissions.denied(line)?,
+                false => omissions.missing(line)?,
+            }
+        }
+        Ok(readings)
+    }
+
+    /// Adds what share groups know of the records behind their start offsets.
+    pub(super) fn add_states(&mut self, cluster: &mut Cluster, readings: Vec<ShareReading>) {
+        cluster.add_share_ranges(&mut self.shares, readings);
     }
 
     /// Adds what lies in the snapshot's partitions. A partition that could not be read has an older end.
@@ -81,7 +103,8 @@ impl Groups {
                 end.map(|end| it.offset = it.offset.min(end)).is_some()
             });
         }
-        for group in &mut self.shares {
+        let mut shares = Vec::from_iter(self.shares.into_iter().map(share_group));
+        for group in &mut shares {
             let of_topics = group.partitions.chunk_by(|a, b| a.topic == b.topic);
             let all = of_topics.flat_map(|known| with_added(known, &end));
             group.partitions = all.filter(|it| it.start >= 0).collect();
@@ -91,8 +114,8 @@ impl Groups {
             });
         }
         self.consumers.retain(|group| !group.offsets.is_empty());
-        self.shares.retain(|group| !group.partitions.is_empty());
-        (snapshot.groups, snapshot.share_groups) = (self.consumers, self.shares);
+        shares.retain(|group| !group.partitions.is_empty());
+        (snapshot.groups, snapshot.share_groups) = (self.consumers, shares);
         snapshot.groups_missing = self.missing;
     }
 }
@@ -117,25 +140,10 @@ pub(super) fn read_settings(
     Ok(all)
 }
 
-/// `ranges` says why it has only start offsets, if that is so.
-fn share_group(
-    name: String,
-    positions: BTreeMap<(TopicId, i32), SharePartition>,
-    ranges: Result<(), &str>,
-    omissions: &mut Omissions<'_>,
-) -> Result<ShareGroup, CommandError> {
-    if let Err(why) = ranges {
-        let line = format!(
-            "share group {name} has only its start offsets, so a restore repeats some finished or cancelled records: {why}"
-        );
-        match why == Cluster::LACKS_CLUSTER_ACTION {
-            true => omissions.denied(line)?,
-            false => omissions.missing(line)?,
-        }
-    }
+fn share_group((name, positions): (String, Positions)) -> ShareGroup {
     let mut partitions: Vec<_> = positions.into_values().collect();
     partitions.sort_unstable_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
-    Ok(ShareGroup { name, partitions })
+    ShareGroup { name, partitions }
 }
 
 /// The partitions of one topic that a group knows, and those that were added since it had a member. It would read these from

@@ -11,51 +11,32 @@ use super::omissions::{Omissions, is_denial};
 use crate::args::CreateArgs;
 use crate::snapshot::Snapshot;
 
-/// What was read.
-#[derive(Debug)]
-pub(super) struct Rules {
-    /// It has nothing else yet.
-    pub(super) snapshot: Snapshot,
-    /// See [`Cluster::can_restore`].
-    pub(super) can_restore: bool,
-    /// A client that is connected, and free.
-    pub(super) cluster: Cluster,
-}
-
-impl Rules {
-    /// `others` makes a client for each thread.
-    pub(super) fn read(
-        args: &CreateArgs,
-        others: &(impl Fn() -> Cluster + Sync),
-    ) -> Result<Self, CommandError> {
-        let (mut cluster, mut snapshot) = (others(), Snapshot::default());
-        let mut omitted = [(); 3].map(|()| Omissions::new(args));
-        let [of_acls, of_quotas, of_settings] = &mut omitted;
-        let acls = || read_acls(args, &mut cluster, of_acls);
-        let quotas = || read_quotas(&mut snapshot, &mut others(), of_quotas);
-        let settings = || -> Result<_, CommandError> {
-            let cluster = &mut others();
-            let defaults = read_defaults(cluster, of_settings)?;
-            let of_groups = groups::read_settings(cluster, of_settings)?;
-            Ok((defaults, of_groups, cluster.can_restore()?))
-        };
-        let (rules, settings) = both(|| both(acls, quotas), settings)?;
-        let (acls, quotas) = rules?;
-        snapshot.acls = acls?;
-        quotas?;
-        let can_restore;
-        (
-            snapshot.cluster_settings,
-            snapshot.group_settings,
-            can_restore,
-        ) = settings?;
-        snapshot.rules_missing = omitted.map(|it| it.lines).concat();
-        Ok(Self {
-            snapshot,
-            can_restore,
-            cluster,
-        })
-    }
+/// A snapshot that has nothing else yet. `others` makes a client for each thread.
+pub(super) fn read(
+    args: &CreateArgs,
+    others: &(impl Fn() -> Cluster + Sync),
+) -> Result<Snapshot, CommandError> {
+    let mut snapshot = Snapshot::default();
+    let mut omitted = [(); 3].map(|()| Omissions::new(args));
+    let [of_acls, of_quotas, of_settings] = &mut omitted;
+    let acls = || read_acls(args, &mut others(), of_acls);
+    let quotas = || {
+        let cluster = &mut others();
+        read_quotas(&mut snapshot, cluster, of_quotas)?;
+        check_hidden_ids(cluster, of_quotas)
+    };
+    let settings = || -> Result<_, CommandError> {
+        let cluster = &mut others();
+        let defaults = read_defaults(cluster, of_settings)?;
+        Ok((defaults, groups::read_settings(cluster, of_settings)?))
+    };
+    let (rules, settings) = both(|| both(acls, quotas), settings)?;
+    let (acls, quotas) = rules?;
+    snapshot.acls = acls?;
+    quotas?;
+    (snapshot.cluster_settings, snapshot.group_settings) = settings?;
+    snapshot.rules_missing = omitted.map(|it| it.lines).concat();
+    Ok(snapshot)
 }
 
 /// What is set for all brokers.
@@ -103,6 +84,17 @@ fn read_quotas(
         .map(|it| (it.name.clone(), it.settings.clone()));
     snapshot.teams.extend(teams);
     Ok(())
+}
+
+fn check_hidden_ids(
+    cluster: &mut Cluster,
+    omissions: &mut Omissions<'_>,
+) -> Result<(), CommandError> {
+    let line = "the snapshot may lack transactional ids: its user lacked Describe on all of them";
+    match cluster.hides_transactional_ids()? {
+        true => omissions.denied(line.to_owned()),
+        false => Ok(()),
+    }
 }
 
 fn check_hidden_topics(

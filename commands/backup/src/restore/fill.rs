@@ -31,6 +31,8 @@ pub(super) struct Filling<'a> {
     pub(super) source: &'a Partition,
     /// Where the log is to end: that of the snapshot, or behind a gap.
     pub(super) end: i64,
+    /// Whether this run has created it, so that it is likely to be empty.
+    pub(super) is_new: bool,
 }
 
 /// How far a partition is.
@@ -60,9 +62,31 @@ pub(super) fn fill(
     cluster: &mut Cluster,
     work: &Work,
 ) -> Result<(), CommandError> {
+    let likely_end = |it: &Filling<'_>| Some(it.begin()).filter(|at| it.is_new && *at < it.end);
+    fill_from(fillings, likely_end, backup, cluster, work)
+}
+
+/// [`fill`] for logs that are likely to be full. One round trip shows that for many.
+pub(super) fn check(
+    fillings: &[Filling<'_>],
+    backup: &Backup,
+    cluster: &mut Cluster,
+    work: &Work,
+) -> Result<(), CommandError> {
+    fill_from(fillings, |_| None, backup, cluster, work)
+}
+
+/// A leader is asked for the end of a log that has no `likely_end`. A wrong one costs bytes, and changes nothing.
+fn fill_from(
+    fillings: &[Filling<'_>],
+    likely_end: fn(&Filling<'_>) -> Option<i64>,
+    backup: &Backup,
+    cluster: &mut Cluster,
+    work: &Work,
+) -> Result<(), CommandError> {
     let mut open = Vec::from_iter(fillings.iter().map(|filling| Progress {
         filling,
-        end: None,
+        end: likely_end(filling),
         setbacks: 0,
         is_done: false,
     }));
@@ -90,6 +114,14 @@ pub(super) fn fill(
         open.retain(|it| !it.is_done);
     }
     Ok(())
+}
+
+impl Filling<'_> {
+    /// The first offset of its log before the trim.
+    fn begin(&self) -> i64 {
+        let (first, start) = (self.source.files.first(), self.source.start);
+        first.map_or(start, |it| it.first.min(start))
+    }
 }
 
 impl Progress<'_> {
@@ -123,8 +155,7 @@ impl<'a> Round<'a> {
     fn add(&mut self, progress: &Progress<'a>) -> Result<(), CommandError> {
         let filling = progress.filling;
         let (closed, source) = ((filling.name, filling.partition), filling.source);
-        let first = source.files.first();
-        let begin = first.map_or(source.start, |it| it.first.min(source.start));
+        let begin = filling.begin();
         let Some(mut end) = progress.end else {
             self.steps
                 .push(FillStep::append(closed, (begin, begin), Bytes::new()));

@@ -4,13 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_cli::CommandError::{self, Usage};
 use chronik_cli::report::count;
-use chronik_cli::transfer::cluster::Cluster;
+use chronik_cli::transfer::cluster::{Cluster, Destination, Listed, Overview};
 use chronik_cli::transfer::state::{CommittedOffset, Settings, SharePartition};
-use chronik_cli::transfer::work::Work;
 use chronik_client::{ClientError, ClientResult};
 use chronik_mirror::document::matches;
 use chronik_model::{IntoBTree, LeaderEpoch, TopicName};
-use chronik_protocol::own::restore::{BeginRestore, Origin};
+use chronik_protocol::own::restore::{BeginRestore, DescribedTopic, Origin};
 
 use crate::args::RestoreOptions;
 use crate::backup::Backup;
@@ -32,7 +31,11 @@ pub(super) struct Plan<'a> {
     /// By the names of their groups.
     pub(super) group_settings: Vec<(&'a String, &'a Settings)>,
     pub(super) notes: Vec<String>,
-    default_replicas: i16,
+    /// The cluster as it was at the start, in this field and the next two.
+    pub(super) overview: Overview,
+    pub(super) destination: Destination,
+    /// They are not listed for a restore without groups.
+    pub(super) existing_groups: BTreeMap<String, Listed>,
 }
 
 /// One topic to restore.
@@ -42,6 +45,8 @@ pub(super) struct Planned<'a> {
     /// What it will be called.
     pub(super) name: TopicName,
     pub(super) begin: BeginRestore,
+    /// Whether no earlier run has begun it.
+    pub(super) is_new: bool,
 }
 
 impl<'a> Plan<'a> {
@@ -53,10 +58,18 @@ impl<'a> Plan<'a> {
         cluster: &mut Cluster,
     ) -> Result<Self, CommandError> {
         let selected = select(options, snapshot, elsewhere)?;
-        let (_, brokers) = cluster.introduce()?;
+        let overview = cluster.overview()?;
         if !cluster.can_restore()? {
             let why = "only a cluster of Chronik takes records with their offsets: check --brokers, or upgrade it";
             return Err(Usage(why.to_owned()));
+        }
+        let name = |it: &&Topic| (options.rename.clone()).unwrap_or_else(|| it.topic_name());
+        let names = Vec::from_iter(selected.iter().map(name));
+        let destination = cluster.destination(&names)?;
+        if let Some(listener) = &destination.hiding_listener {
+            return Err(Usage(format!(
+                "--brokers leads to the forwarding listener {listener}, which hides the other brokers, and a restore has to reach each. Use a listener that does not forward"
+            )));
         }
         let mut plan = Self {
             options,
@@ -66,9 +79,11 @@ impl<'a> Plan<'a> {
             share_groups: Vec::new(),
             group_settings: Vec::new(),
             notes: Vec::new(),
-            default_replicas: cluster.default_replicas()?,
+            overview,
+            destination,
+            existing_groups: BTreeMap::new(),
         };
-        plan.add_topics(selected, cluster, brokers)?;
+        plan.add_topics(selected, names, cluster)?;
         let stored = backup.data_files()?;
         for (key, _) in plan.topics.iter().flat_map(|it| it.source.files()) {
             let Some(file) = stored.get(&key) else {
@@ -86,34 +101,45 @@ impl<'a> Plan<'a> {
 
     /// Whether the cluster has no topics but those of this restore.
     pub(super) fn is_alone(&self, cluster: &mut Cluster) -> Result<bool, CommandError> {
+        Ok(self.is_alone_among(&cluster.topics()?))
+    }
+
+    /// The same at the start.
+    pub(super) fn was_alone(&self) -> bool {
+        self.is_alone_among(&self.overview.topics)
+    }
+
+    fn is_alone_among(&self, topics: &[chronik_client::Topic]) -> bool {
         let ours: BTreeSet<_> = self.topics.iter().map(|it| &it.name).into_btree();
-        let is_ours = |it: &chronik_client::Topic| it.internal || ours.contains(&it.name);
-        Ok(cluster.topics()?.iter().all(is_ours))
+        topics
+            .iter()
+            .all(|it| it.internal || ours.contains(&it.name))
     }
 
     fn add_topics(
         &mut self,
         selected: Vec<&'a Topic>,
+        names: Vec<TopicName>,
         cluster: &mut Cluster,
-        brokers: usize,
     ) -> Result<(), CommandError> {
-        let topics = Vec::from_iter(selected.into_iter().map(|source| {
-            let name = (self.options.rename.clone()).unwrap_or_else(|| source.topic_name());
-            Planned {
-                source,
-                begin: self.begin(source, &name),
-                name,
-            }
+        let (found, brokers) = (&self.destination.topics, self.destination.brokers);
+        let all = selected.into_iter().zip(names).zip(found);
+        let topics = Vec::from_iter(all.map(|((source, name), found)| Planned {
+            source,
+            begin: self.begin(source, &name),
+            name,
+            is_new: found.is_none(),
         }));
-        // Of several refusals, that of the first topic is told. Any other failure ends the checks.
-        let check = |cluster: &mut Cluster, it: &Planned<'_>| match it.is_due(cluster, brokers) {
-            checked @ (Ok(_) | Err(Usage(_))) => Ok(checked),
-            Err(error) => Err(error),
-        };
-        let work = Work::new(("checked", "topics"), None);
-        let checked = work.run_by_size(&topics, |_| 0, cluster.others()?, check)?;
-        for (topic, is_due) in topics.into_iter().zip(checked) {
-            if is_due? {
+        let new = topics.iter().filter(|it| it.is_new).map(|it| &it.begin);
+        let creatable = cluster.known_creatable(&Vec::from_iter(new));
+        for (topic, found) in topics.into_iter().zip(found) {
+            if topic.is_new {
+                check_replicas(&topic.begin, brokers)?;
+            }
+            if topic.is_new && !creatable.contains(&topic.begin.topic) {
+                check_creation(&topic.begin, cluster)?;
+            }
+            if topic.is_due(found.as_ref())? {
                 self.notes.extend(topic.source.missing());
                 self.topics.push(topic);
             } else {
@@ -140,7 +166,7 @@ impl<'a> Plan<'a> {
             let of_files = partition.files.iter().map(|file| file.last_epoch);
             of_files.chain([partition.leader_epoch])
         });
-        let replicas = source.replicas.max(self.default_replicas);
+        let replicas = source.replicas.max(self.destination.default_replicas);
         BeginRestore {
             topic: name.to_string(),
             origin: origin(self.snapshot, source),
@@ -167,7 +193,7 @@ impl<'a> Plan<'a> {
             return Err(Usage(format!("snapshot {number} has no group {pattern}")));
         }
         self.choose_groups();
-        let existing = cluster.all_groups()?;
+        let existing = cluster.all_groups_after(&self.overview.topics)?;
         super::groups::check(self, &existing, cluster)?;
         let has_members = |it: &&Group| existing.get(&it.name).is_some_and(|it| it.has_members);
         for group in self.groups.iter().filter(has_members) {
@@ -178,6 +204,7 @@ impl<'a> Plan<'a> {
                 )));
             }
         }
+        self.existing_groups = existing;
         let missing = self.snapshot.groups_missing.iter();
         self.notes
             .extend(missing.map(|why| format!("some groups may be missing: {why}")));
@@ -233,14 +260,15 @@ impl<'a> Plan<'a> {
 
 impl Planned<'_> {
     /// Whether it is absent or begun. It is false if a restore of this snapshot has finished it.
-    fn is_due(&self, cluster: &mut Cluster, brokers: usize) -> Result<bool, CommandError> {
+    fn is_due(&self, found: Option<&DescribedTopic>) -> Result<bool, CommandError> {
         let Self {
             source,
             name,
             begin,
+            ..
         } = self;
-        match cluster.describe(name.as_str())? {
-            None => check_creation(begin, cluster, brokers).map(|()| true),
+        match found {
+            None => Ok(true),
             Some(topic) if topic.origin == Some(begin.origin) => Ok(topic.is_restoring),
             Some(topic) if topic.is_restoring => Err(Usage(format!(
                 "topic {name} is being restored from another snapshot. Continue with that --snapshot, or delete the topic"
@@ -291,11 +319,7 @@ fn select<'a>(
     Ok(selected)
 }
 
-fn check_creation(
-    begin: &BeginRestore,
-    cluster: &mut Cluster,
-    brokers: usize,
-) -> Result<(), CommandError> {
+fn check_replicas(begin: &BeginRestore, brokers: usize) -> Result<(), CommandError> {
     let (name, replicas) = (&begin.topic, begin.replication_factor);
     if usize::try_from(replicas).is_ok_and(|replicas| replicas > brokers) {
         return Err(Usage(format!(
@@ -303,6 +327,10 @@ fn check_creation(
             count(brokers, "broker")
         )));
     }
+    Ok(())
+}
+
+fn check_creation(begin: &BeginRestore, cluster: &mut Cluster) -> Result<(), CommandError> {
     let question = BeginRestore {
         validate_only: true,
         ..begin.clone()

@@ -26,7 +26,8 @@ pub(super) fn check(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<(), Comman
     let is_protected = plan.topics.iter().any(|it| !of_topic(it).is_empty());
     // Another name has the ACLs of that name.
     let is_chosen = plan.options.rules.is_some() || plan.options.rename.is_some();
-    if !is_protected || is_chosen || !cluster.has_authorizer()? || are_wanted(plan, cluster)? {
+    let are_wanted = plan.options.topics.is_everything() && plan.was_alone();
+    if !is_protected || is_chosen || are_wanted || !cluster.has_authorizer()? {
         return Ok(());
     }
     let present = cluster.acls()?.unwrap_or_default();
@@ -60,12 +61,16 @@ pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<Stri
         return Ok(Vec::new());
     }
     let mut notes = snapshot.rules_missing.clone();
-    notes.extend(restore_teams(plan, cluster)?);
+    if snapshot.teams.is_empty() && snapshot.acls.is_empty() && snapshot.quotas.is_empty() {
+        return Ok(notes);
+    }
+    let are_wanted = are_wanted(plan, cluster)?;
+    notes.extend(restore_teams(plan, are_wanted, cluster)?);
     if snapshot.acls.is_empty() && snapshot.quotas.is_empty() {
         return Ok(notes);
     }
     let acls = count(snapshot.acls.len(), "ACL");
-    if !are_wanted(plan, cluster)? {
+    if !are_wanted {
         notes.push(format!(
             "{acls} and {} are not restored, because they may concern other topics. `--rules all` restores them",
             count(snapshot.quotas.iter().map(|it| it.values.len()).sum::<usize>(), "quota")
@@ -97,13 +102,17 @@ pub(super) fn restore(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<Stri
 }
 
 /// A team of the cluster's own stays. One that it refuses is a note: no record is at stake.
-fn restore_teams(plan: &Plan<'_>, cluster: &mut Cluster) -> Result<Vec<String>, CommandError> {
+fn restore_teams(
+    plan: &Plan<'_>,
+    are_wanted: bool,
+    cluster: &mut Cluster,
+) -> Result<Vec<String>, CommandError> {
     let teams = &plan.snapshot.teams;
     if teams.is_empty() {
         return Ok(Vec::new());
     }
     let all = count(teams.len(), "team");
-    if !are_wanted(plan, cluster)? {
+    if !are_wanted {
         return Ok(vec![format!("{all} not restored: `--rules all` does that")]);
     }
     let present = match cluster.teams() {

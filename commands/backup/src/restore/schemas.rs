@@ -25,7 +25,7 @@ pub(super) fn note(plan: &Plan<'_>, backup: &Backup, cluster: &mut Cluster) -> O
         return note_without_registry(plan, backup, cluster);
     };
     let theirs = source.name.as_str();
-    let ours = TopicName::new(&cluster.registry_topic()).ok()?;
+    let ours = TopicName::new(&plan.destination.registry_topic).ok()?;
     let is_registry = |it: &Planned<'_>| it.source.name == theirs && it.name == ours;
     if plan.topics.is_empty() || plan.topics.iter().any(is_registry) {
         return None;
@@ -48,10 +48,10 @@ pub(super) fn leave_gap(
     backup: &Backup,
     cluster: &mut Cluster,
 ) -> Result<Option<String>, CommandError> {
-    let ours = cluster.registry_topic();
+    let ours = plan.destination.registry_topic.as_str();
     let restored = plan.topics.iter().find(|it| it.name.as_str() == ours);
     // Where single topics are restored every night, a gap each time would use the ids up.
-    if restored.is_none() && !plan.is_alone(cluster)? {
+    if restored.is_none() && !plan.was_alone() {
         return Ok(None);
     }
     let source = restored.map(|it| it.source).or_else(|| registry_of(plan));
@@ -74,8 +74,8 @@ fn note_without_registry(
         .as_deref()
         .unwrap_or(DEFAULT_TOPIC);
     plan.snapshot.unselected.iter().find(|it| *it == theirs)?;
-    let present =
-        present(&TopicName::new(&cluster.registry_topic()).ok()?, cluster).unwrap_or_default();
+    let ours = TopicName::new(&plan.destination.registry_topic).ok()?;
+    let present = present(&ours, cluster).unwrap_or_default();
     let (topic, missing) = plan.topics.iter().find_map(|topic| {
         let mut ids = sampled_ids(topic.source, backup)?;
         ids.retain(|id| present.with_id(*id).next().is_none());

@@ -22,9 +22,11 @@ pub(super) fn restore_defaults(
     if plan.options.keeps_defaults || !plan.options.topics.is_everything() {
         return Ok(Vec::new());
     }
-    let is_alone = plan.is_alone(cluster)?;
-    let (present, _) = cluster.settings(Owner::AllBrokers)?;
-    let (_, brokers) = cluster.introduce()?;
+    let (is_alone, brokers) = (plan.was_alone(), plan.destination.brokers);
+    let present = match plan.destination.defaults.clone() {
+        Some(present) => present,
+        None => cluster.settings(Owner::AllBrokers)?.0,
+    };
     // No topic could be created with such a default.
     let needs_more = |key: &str, value: &str| {
         key == "default.replication.factor" && value.parse().is_ok_and(|it: usize| it > brokers)

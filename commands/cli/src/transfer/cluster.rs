@@ -1,6 +1,7 @@
 //! A cluster as backup and restore use it. Each request is repeated while leaders move and nodes restart.
 
 mod ahead;
+mod destination;
 mod groups;
 mod logs;
 mod remote;
@@ -17,20 +18,25 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use chronik_client::{
-    BrokerAddress, Client, ClientError, ClientResult, IfMissing, InFlight, Login, Retry, Target,
-    Topic, calls,
+    BrokerAddress, Call, Client, ClientError, ClientResult, IfMissing, InFlight, Login, Retry,
+    Target, Topic, calls,
 };
-use chronik_model::{ErrorCode, NodeId, TopicId, TopicName};
+use chronik_model::{ErrorCode, Level, NodeId, TopicId, TopicName};
 
 pub use ahead::SharedReads;
+pub use destination::Destination;
 pub use groups::{KnownGroups, Listed, coordinator_epochs};
 pub use logs::Read;
 pub(crate) use remote::heads_in;
 pub use restoring::FillStep;
 pub use settings::Owner;
+pub use shares::{Positions, ShareReading};
+pub use transactions::TransactionLog;
 
 /// Where a cluster keeps its groups.
 const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// Where it keeps its transactions.
+const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// The client of the cluster that is backed up or restored.
 #[derive(Debug)]
@@ -39,6 +45,8 @@ pub struct Cluster {
     bootstrap: Vec<BrokerAddress>,
     /// The leaders of topics that are being restored.
     hidden_leaders: BTreeMap<TopicId, Vec<Option<NodeId>>>,
+    /// The feature version that the cluster has told last. It never falls.
+    level: Option<Level>,
 }
 
 /// What one round trip tells of a cluster.
@@ -55,25 +63,38 @@ pub struct Overview {
 impl Cluster {
     /// `timeout` is for one request. An operation is repeated for three times as long.
     pub fn new(bootstrap: Vec<BrokerAddress>, login: Login, timeout: Duration) -> Self {
+        let mut client = Client::for_brokers(bootstrap.clone(), timeout).with_login(login);
+        client.save_round_trips();
         Self {
-            client: Client::for_brokers(bootstrap.clone(), timeout)
-                .with_login(login)
-                .sharing_first_connection(),
+            client,
             bootstrap,
             hidden_leaders: BTreeMap::new(),
+            level: None,
         }
     }
 
-    /// Makes more clients of the cluster, one for each thread. They also know the brokers that this one was told of.
+    /// Makes more clients of the cluster, one for each thread. They know the brokers, the feature version and the leaders of
+    /// closed topics that this one was told of.
     pub fn others(&mut self) -> ClientResult<impl Fn() -> Self + Sync + use<>> {
-        let mut told = self.client.known_brokers();
-        if told.is_empty() {
-            told = self.with_retries(None, |it| it.client.brokers())?;
+        let mut brokers = self.client.known_brokers();
+        if brokers.is_empty() {
+            brokers = self.with_retries(None, |it| it.client.brokers())?;
         }
-        let told = told.into_values().filter(|it| !self.bootstrap.contains(it));
-        let addresses: Vec<_> = self.bootstrap.iter().cloned().chain(told).collect();
+        let told = brokers.values().filter(|it| !self.bootstrap.contains(it));
+        let addresses: Vec<_> = self.bootstrap.iter().chain(told).cloned().collect();
         let (login, timeout) = (self.client.login().clone(), self.client.timeout());
-        Ok(move || Self::new(addresses.clone(), login.clone(), timeout))
+        let (leaders, level) = (self.hidden_leaders.clone(), self.level);
+        Ok(move || {
+            let mut other = Self::new(addresses.clone(), login.clone(), timeout);
+            other.client.note_brokers(brokers.clone());
+            (other.hidden_leaders, other.level) = (leaders.clone(), level);
+            other
+        })
+    }
+
+    /// See [`Client::connect_all`].
+    pub fn connect_all(&mut self) {
+        self.client.connect_all();
     }
 
     /// The cluster's id, and how many brokers serve. It is asked once only: a wrong address should fail at once.
@@ -87,7 +108,7 @@ impl Cluster {
 
     /// It is asked once only, as [`Self::introduce`] is.
     pub fn overview(&mut self) -> ClientResult<Overview> {
-        let log = [TopicName::new("__transaction_state").expect("it is a valid name")];
+        let log = [transactions_topic()];
         let ask = |topics| (Target::Any, calls::metadata(topics, IfMissing::Fail));
         let mut told =
             (self.client).call_all(&[ask(Some(log.as_slice())), ask(None)], InFlight::READS);
@@ -118,6 +139,17 @@ impl Cluster {
         Retry::within(3 * self.client.timeout())
     }
 
+    /// Asks each broker that the last Metadata has named, in one round trip.
+    fn call_brokers<C: Call>(
+        &mut self,
+        call: impl Fn() -> C,
+    ) -> Vec<(NodeId, ClientResult<C::Answer>)> {
+        let nodes = Vec::from_iter(self.client.known_brokers().into_keys());
+        let calls = Vec::from_iter(nodes.iter().map(|it| (Target::Broker(*it), call())));
+        let answers = self.client.call_all(&calls, InFlight::READS);
+        nodes.into_iter().zip(answers).collect()
+    }
+
     /// Repeats `attempt` while its error may pass, each time with new leaders of `topic`.
     fn with_retries<T>(
         &mut self,
@@ -128,11 +160,16 @@ impl Cluster {
             if is_repeat {
                 self.hidden_leaders.clear();
                 self.client.forget_controller();
+                self.client.forget_coordinators();
                 topic.inspect(|it| self.client.forget_topic(it));
             }
             attempt(self)
         })
     }
+}
+
+fn transactions_topic() -> TopicName {
+    TopicName::new(TRANSACTIONS_TOPIC).expect("it is a valid name")
 }
 
 /// Asks for the topics that are not in memory, and waits for none.

@@ -88,6 +88,11 @@ impl Work {
         Ok(())
     }
 
+    /// Ends the items that run, and begins no more. Something else has failed, and the results do not count.
+    pub fn abandon(&self) {
+        self.has_failed.store(true, Relaxed);
+    }
+
     /// The result of `each` for every item, in their order. Each thread has a `state` of its own. Each item counts as large.
     ///
     /// # Errors
@@ -220,7 +225,7 @@ pub fn both<A: Send, B>(
         return Ok((beside(), own()));
     }
     thread::scope(|scope| {
-        let worker = thread::Builder::new().name("backup".to_owned());
+        let worker = thread::Builder::new().name("beside".to_owned());
         let started = worker.spawn_scoped(scope, beside);
         let started = started
             .map_err(|error| CommandError::Failed(format!("cannot start a thread: {error}")))?;

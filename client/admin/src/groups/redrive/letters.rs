@@ -9,8 +9,8 @@ use super::{
     Originals, has_copy, header, letters_topic, origin, parts, progress_group, read_letters,
 };
 use crate::groups::reads::Reads;
-use crate::groups::stored_offsets;
 use crate::groups::waiting::key_text;
+use crate::groups::{shared, stored_offsets};
 
 const MOST_LETTERS: usize = 100;
 /// Of a reason.
@@ -54,7 +54,7 @@ described! {
     }
 }
 
-/// Reads for a third of the client's timeout: the topic may have many dead letters of other groups.
+/// Reads them for a third of the client's timeout: the topic may have many dead letters of other groups. Their records get as long.
 ///
 /// # Errors
 /// Those of a fetch, from the topic of the dead letters and from those of their records.
@@ -73,10 +73,11 @@ pub fn dead_letters(client: &mut Client, group: &str) -> ClientResult<DeadLetter
         return Ok(found);
     }
     let stored = stored_offsets(client, &progress_group(group))?;
-    let (mut originals, began_ms) = (Originals::of(client, group)?, now_ms());
+    let (starts, began_ms) = (shared::starts(client, group)?, now_ms());
     let patience_ms = client.timeout().as_millis() / 3;
-    let is_over =
-        |count| count >= MOST_LETTERS || u128::from(now_ms().abs_diff(began_ms)) > patience_ms;
+    let is_over = |began_ms: i64| u128::from(now_ms().abs_diff(began_ms)) > patience_ms;
+    // The dead letters without a copy, each with its place in the list.
+    let mut bare = Vec::new();
     let parts = parts(client, &topic, &stored)?;
     let planned = (parts.iter()).map(|it| ((topic.clone(), it.0), it.2.first_left()..it.1.end));
     let mut reads = Reads::new(Isolation::ReadUncommitted, planned);
@@ -86,7 +87,7 @@ pub fn dead_letters(client: &mut Client, group: &str) -> ClientResult<DeadLetter
             let (letters, behind) =
                 read_letters(client, &mut reads, (&topic, index), next..log.end)?;
             for letter in letters.iter().map(OwnedRecord::view) {
-                if is_over(found.items.len()) {
+                if found.items.len() >= MOST_LETTERS || is_over(began_ms) {
                     found.complete = false;
                     break 'all;
                 }
@@ -94,15 +95,28 @@ pub fn dead_letters(client: &mut Client, group: &str) -> ClientResult<DeadLetter
                 let Some((source, offset)) = origin(&letter, group).filter(|_| is_left) else {
                     continue;
                 };
-                let original = match has_copy(&letter) {
-                    true => Some(OwnedRecord::from(&letter)),
-                    false => originals.find(client, &letter, (&source, offset))?,
-                };
                 let place = (source.0.to_string(), source.1, offset);
-                (found.items).push(DeadLetter::new((index, &letter), place, original.as_ref()));
+                if !has_copy(&letter) {
+                    let owned = OwnedRecord::from(&letter);
+                    bare.push((found.items.len(), owned, (source, offset)));
+                }
+                found.items.push(DeadLetter::new((index, &letter), place));
             }
             next = behind;
         }
+    }
+    let (mut originals, began_ms) = (Originals::at(&starts), now_ms());
+    originals.expect(bare.iter().map(|it| it.2.clone()));
+    for (at, letter, (source, offset)) in bare {
+        if is_over(began_ms) {
+            found.items.truncate(at);
+            found.complete = false;
+            break;
+        }
+        let original = originals.find(client, &letter.view(), (&source, offset))?;
+        let item = &mut found.items[at];
+        item.missing = original.is_none();
+        item.key = original.and_then(|it| it.view().key.map(key_text));
     }
     found.items.sort_by_key(|it| it.at_ms);
     Ok(found)
@@ -112,7 +126,6 @@ impl DeadLetter {
     fn new(
         (index, letter): (PartitionIndex, &RecordView<'_>),
         (topic, partition, offset): (String, i32, Offset),
-        record: Option<&OwnedRecord>,
     ) -> Self {
         Self {
             dead_letter: format!("{}:{}", index.0, letter.offset.0),
@@ -120,10 +133,10 @@ impl DeadLetter {
             topic,
             partition,
             offset: offset.0,
-            key: record.and_then(|it| it.view().key.map(key_text)),
+            key: letter.key.map(key_text),
             attempts: header(letter, "delivery.count").and_then(|it| it.parse().ok()),
             reason: header(letter, "message").map(|it| it.chars().take(MOST_CHARACTERS).collect()),
-            missing: record.is_none(),
+            missing: false,
         }
     }
 }

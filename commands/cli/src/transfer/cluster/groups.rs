@@ -17,10 +17,13 @@ use crate::transfer::state::CommittedOffset;
 const OFFSETS_AT_ONCE: usize = 200;
 /// Most groups of one OffsetFetch.
 const GROUPS_AT_ONCE: usize = 100;
+const LIST: &str = "list the groups";
 
 /// A group as brokers list it.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub struct Listed {
+    /// Its type, in lower case. Before Kafka 3.8 all are classic.
+    pub kind: String,
     /// Whether it has members.
     pub has_members: bool,
     /// Whether it is a share group.
@@ -51,86 +54,66 @@ impl Cluster {
     /// So the list counts only if every partition of the offsets had the same leader before and after.
     pub fn all_groups(&mut self) -> ClientResult<BTreeMap<String, Listed>> {
         self.with_retries(None, |it| {
-            let before = it.coordinators()?;
-            let groups = it.listed_groups()?;
-            if before == it.coordinators()? {
-                Ok(groups)
-            } else {
-                Err(ClientError::cannot(
-                    "list the groups",
-                    "their coordinators keep moving",
-                ))
-            }
+            let topics = it.client.all_topics()?;
+            it.groups_unless_moved(&topics)
         })
+    }
+
+    /// The same for a caller that has just read all topics.
+    pub fn all_groups_after(&mut self, topics: &[Topic]) -> ClientResult<BTreeMap<String, Listed>> {
+        (self.groups_unless_moved(topics)).or_else(|_first_failure| self.all_groups())
     }
 
     /// [`Self::all_groups`] in one round trip, without a second attempt. `topics` are those of the last Metadata. The list counts
     /// only if a later one has the same [`coordinator_epochs`].
-    pub fn groups_at_once(&mut self, topics: &[Topic]) -> Option<BTreeMap<String, Listed>> {
-        let (mut probes, mut asked) = (Vec::new(), 0);
-        for (leader, (_, groups)) in probed_groups(topics).ok()? {
-            let make = |it: &_| calls::fetch_offsets_of_groups(it, &groups, false);
-            let made = self.client.by_versions(&leader, make).ok()?;
+    pub fn groups_at_once(&mut self, topics: &[Topic]) -> ClientResult<BTreeMap<String, Listed>> {
+        let (probed, mut probes) = (probed_groups(topics)?, Vec::new());
+        self.client.connect_all();
+        for (leader, (_, groups)) in &probed {
+            let make = |it: &_| calls::fetch_offsets_of_groups(it, groups, false);
+            let made = self.client.by_versions(leader, make)?;
             probes.extend(made.into_iter().map(|it| (leader.clone(), it)));
-            asked += groups.len();
         }
         let nodes = Vec::from_iter(self.client.known_brokers().into_keys());
-        let lists = nodes
-            .iter()
-            .map(|it| (Target::Broker(*it), calls::list_groups(&[])));
-        let lists = Vec::from_iter(lists);
+        let list = |node: &NodeId| (Target::Broker(*node), calls::list_groups(&[]));
+        let lists = Vec::from_iter(nodes.iter().map(list));
         let (before, lists, after) = self.client.call_in_order(&probes, &lists, &probes);
-        let told = before.into_iter().chain(after).flatten().flatten();
-        if nodes.is_empty() || told.filter(|it| it.1.error_code == 0).count() != 2 * asked {
-            return None;
+        for answers in [before, after] {
+            let mut told = BTreeMap::new();
+            for answer in answers {
+                told.extend(answer?);
+            }
+            for (index, group) in probed.values().flat_map(|it| it.0.iter().zip(&it.1)) {
+                let code = (told.get(group)).map_or(BrokerError::LEFT_OUT.code, |it| it.error_code);
+                check(code, None, listing(*index))?;
+            }
         }
         let mut groups = BTreeMap::new();
         for (node, list) in nodes.into_iter().zip(lists) {
-            groups.extend(list.ok()?.ok()?.into_iter().map(|it| listed(it, node)));
+            let list = list?.or_refused(LIST)?.into_iter();
+            groups.extend(list.map(|it| listed(it, node)));
         }
-        Some(groups)
+        Ok(groups)
     }
 
     /// The groups of the brokers that answer.
     pub fn some_groups(&mut self) -> BTreeMap<String, Listed> {
         let mut groups = BTreeMap::new();
-        for node in self.client.nodes().unwrap_or_default() {
-            groups.extend(self.groups_of(node).unwrap_or_default());
+        if self.client.nodes().is_ok() {
+            for (node, list) in self.call_brokers(|| calls::list_groups(&[])) {
+                let list = list.into_iter().flatten().flatten();
+                groups.extend(list.map(|it| listed(it, node)));
+            }
         }
         groups
     }
 
-    /// The leader epochs of the offsets' partitions, if the coordinator of each answers.
-    fn coordinators(&mut self) -> ClientResult<Vec<i32>> {
-        let topics = self.client.all_topics()?;
-        for (leader, (indexes, groups)) in probed_groups(&topics)? {
-            let make = |it: &_| calls::fetch_offsets_of_groups(it, &groups, false);
-            let mut told = BTreeMap::new();
-            for call in self.client.by_versions(&leader, make)? {
-                told.extend(self.client.call(leader.clone(), &call)?);
-            }
-            for (index, group) in indexes.into_iter().zip(&groups) {
-                let code = (told.get(group)).map_or(BrokerError::LEFT_OUT.code, |it| it.error_code);
-                check(code, None, listing(index))?;
-            }
+    fn groups_unless_moved(&mut self, topics: &[Topic]) -> ClientResult<BTreeMap<String, Listed>> {
+        let (groups, epochs) = (self.groups_at_once(topics)?, coordinator_epochs(topics));
+        match epochs.is_empty() || epochs == coordinator_epochs(&self.client.all_topics()?) {
+            true => Ok(groups),
+            false => Err(ClientError::cannot(LIST, "their coordinators keep moving")),
         }
-        Ok(coordinator_epochs(&topics))
-    }
-
-    fn listed_groups(&mut self) -> ClientResult<BTreeMap<String, Listed>> {
-        let mut groups = BTreeMap::new();
-        for node in self.client.nodes()? {
-            groups.extend(self.groups_of(node)?);
-        }
-        Ok(groups)
-    }
-
-    fn groups_of(&mut self, coordinator: NodeId) -> ClientResult<Vec<(String, Listed)>> {
-        let answer = self
-            .client
-            .call(Target::Broker(coordinator), &calls::list_groups(&[]))?;
-        let groups = answer.or_refused("list the groups")?.into_iter();
-        Ok(groups.map(|it| listed(it, coordinator)).collect())
     }
 
     /// Everything that a group has committed, by topic and partition.
@@ -224,7 +207,7 @@ fn probed_groups(topics: &[Topic]) -> ClientResult<BTreeMap<Target, Probed>> {
     let Some(topic) = topics.iter().find(|it| it.name.as_str() == OFFSETS_TOPIC) else {
         return Ok(by_leader);
     };
-    check(topic.error_code, None, "list the groups")?;
+    check(topic.error_code, None, LIST)?;
     let groups = group_of_each(topic.partitions.len()).into_values();
     for (partition, group) in topic.partitions.iter().zip(groups) {
         let leaderless = || ClientError::cannot(listing(partition.index), "it has no leader");
@@ -242,7 +225,9 @@ fn listing(index: PartitionIndex) -> String {
 }
 
 fn listed(group: calls::GroupListing, coordinator: NodeId) -> (String, Listed) {
+    let kind = Some(group.kind.as_str()).filter(|it| !it.is_empty());
     let listed = Listed {
+        kind: kind.unwrap_or("classic").to_lowercase(),
         has_members: group.has_members(),
         is_share: group.kind.eq_ignore_ascii_case("share"),
         coordinator,

@@ -18,9 +18,11 @@ const GAPS_AT_ONCE: usize = 1_000;
 impl Cluster {
     /// Whether the cluster's feature version has this form.
     pub fn has_form(&mut self, form: Form<'_>) -> ClientResult<bool> {
-        let call = calls::feature_level();
-        let level = self.with_retries(None, |it| it.client.call(Target::Any, &call))?;
-        Ok(level >= Some(form.level()))
+        if self.level < Some(form.level()) {
+            let call = calls::feature_level();
+            self.level = self.with_retries(None, |it| it.client.call(Target::Any, &call))?;
+        }
+        Ok(self.level >= Some(form.level()))
     }
 
     /// Has leaders leave these gaps before their first new records. That needs Alter on the cluster.

@@ -5,14 +5,14 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use chronik_client::{ClientError, ClientResult, InFlight, Target, check};
-use chronik_model::{ErrorCode, Offset, TopicId, TopicName, TopicPartition};
+use chronik_model::{ErrorCode, IntoBTree, Offset, TopicId, TopicName, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::restore::{
     BeginRestore, DescribedTopic, RestoreRequest, RestoreResponse,
 };
 use chronik_protocol::own::{OwnRequest, OwnResponse};
 
-use super::{Cluster, OFFSETS_TOPIC, may_pass};
+use super::{Cluster, may_pass};
 
 /// A partition that is being restored, with the name of its topic.
 pub(crate) type Closed<'a> = (&'a TopicName, TopicPartition);
@@ -70,10 +70,8 @@ impl<'a> FillStep<'a> {
 impl Cluster {
     /// Whether the cluster is one of Chronik that can restore.
     pub fn can_restore(&mut self) -> ClientResult<bool> {
-        match self.describe(OFFSETS_TOPIC) {
-            Err(ClientError::Unsupported { .. }) => Ok(false),
-            answer => answer.map(|_| true),
-        }
+        let request = describe_request("");
+        self.with_retries(None, |it| it.client.serves(Target::Any, &request))
     }
 
     /// The topic with this name, if there is one.
@@ -98,6 +96,30 @@ impl Cluster {
             accepted(&answer, what)?;
             Ok(answer.topic)
         })
+    }
+
+    /// The names of those topics that could be created, as far as one round trip tells.
+    pub fn known_creatable(&mut self, topics: &[&BeginRestore]) -> BTreeSet<String> {
+        let question = |it: &&BeginRestore| -> (Target, Request) {
+            let question = RestoreRequest::Begin(BeginRestore {
+                validate_only: true,
+                ..BeginRestore::clone(it)
+            });
+            (Target::Any, OwnRequest(question.encode()))
+        };
+        let calls = Vec::from_iter(topics.iter().map(question));
+        let answers = topics
+            .iter()
+            .zip(self.client.call_all(&calls, InFlight::READS));
+        let accepted = answers.filter_map(|(topic, response)| {
+            (decoded(&response.ok()?).ok()?.error_code == 0).then(|| topic.topic.clone())
+        });
+        accepted.into_btree()
+    }
+
+    /// [`Self::fill`] goes to the leaders that this topic names, until one refuses.
+    pub fn note_closed(&mut self, topic: DescribedTopic) {
+        self.hidden_leaders.insert(topic.id, topic.leaders);
     }
 
     /// The answer to each step. All are under way together, and those of one partition are carried out in their order.
@@ -138,9 +160,10 @@ impl Cluster {
     }
 
     fn describe_once(&mut self, name: &str) -> ClientResult<Option<DescribedTopic>> {
-        let answer = self.ask(Target::Any, &RestoreRequest::Describe(name.to_owned()))?;
-        accepted(&answer, format!("find topic {name}"))?;
-        Ok(answer.topic)
+        described(
+            name,
+            &self.client.call(Target::Any, &describe_request(name))?,
+        )
     }
 
     fn hidden_leader(&mut self, closed: Closed<'_>) -> ClientResult<Target> {
@@ -173,6 +196,19 @@ impl Cluster {
         let request: Request = OwnRequest(request.encode());
         decoded(&self.client.call(target, &request)?)
     }
+}
+
+pub(super) fn describe_request(name: &str) -> Request {
+    OwnRequest(RestoreRequest::Describe(name.to_owned()).encode())
+}
+
+pub(super) fn described(
+    name: &str,
+    response: &OwnResponse,
+) -> ClientResult<Option<DescribedTopic>> {
+    let answer = decoded(response)?;
+    accepted(&answer, format!("find topic {name}"))?;
+    Ok(answer.topic)
 }
 
 fn decoded(response: &OwnResponse) -> ClientResult<RestoreResponse> {

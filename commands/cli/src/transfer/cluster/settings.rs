@@ -3,13 +3,15 @@
 use std::collections::BTreeMap;
 
 use chronik_admin::{AT_ONCE, own_topics, teams};
-use chronik_client::calls::{self, ConfigResource};
-use chronik_client::{ClientError, ClientResult, OrRefused, Target};
+use chronik_client::calls::{self, ConfigResource, ConfigValues};
+use chronik_client::{Answer, ClientError, ClientResult, OrRefused, Target};
 use chronik_model::TopicName;
 use chronik_model::config::Teams;
 
 use super::Cluster;
 use crate::transfer::state::Settings;
+
+pub(super) const REPLICAS_KEY: &str = "default.replication.factor";
 
 /// Whose settings.
 #[derive(Debug, Clone, Copy)]
@@ -86,24 +88,14 @@ impl Cluster {
 
     /// Replicas of a new topic. A user who may not read that goes by what a new cluster of this size chooses.
     pub fn default_replicas(&mut self) -> ClientResult<i16> {
-        const KEY: &str = "default.replication.factor";
         self.with_retries(None, |it| {
             let brokers = it.client.brokers()?;
-            let usual = if brokers.len() >= 3 { 3 } else { 1 };
             let Some(node) = brokers.keys().next().copied() else {
-                return Ok(usual);
+                return Ok(default_replicas(&Settings::new(), 0));
             };
             let call = calls::describe_configs(&[ConfigResource::Broker(node)], &[]);
             let answer = it.client.call(Target::Broker(node), &call)?;
-            let values = answer.into_values().next().and_then(Result::ok);
-            let told = values.and_then(|it| {
-                it.own
-                    .get(KEY)
-                    .or_else(|| it.inherited.get(KEY))?
-                    .parse()
-                    .ok()
-            });
-            Ok(told.unwrap_or(usual))
+            Ok(default_replicas(&effective(answer), brokers.len()))
         })
     }
 
@@ -137,4 +129,18 @@ impl Cluster {
             answer.ok_or_else(left_out)?.or_refused(what)
         })
     }
+}
+
+/// The values of the one resource in an answer. There are none if it is refused.
+pub(super) fn effective(answer: BTreeMap<String, Answer<ConfigValues>>) -> Settings {
+    let values = answer.into_values().next().and_then(Result::ok);
+    let ConfigValues { own, mut inherited } = values.unwrap_or_default();
+    inherited.extend(own);
+    inherited
+}
+
+/// See [`Cluster::default_replicas`].
+pub(super) fn default_replicas(of_broker: &Settings, brokers: usize) -> i16 {
+    let told = of_broker.get(REPLICAS_KEY).and_then(|it| it.parse().ok());
+    told.unwrap_or(if brokers >= 3 { 3 } else { 1 })
 }

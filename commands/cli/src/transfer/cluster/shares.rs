@@ -15,23 +15,32 @@ use crate::error::CommandError;
 use crate::transfer::state::SharePartition;
 
 /// Partitions of a share group by topic id and index.
-pub(crate) type Positions = BTreeMap<(TopicId, i32), SharePartition>;
+pub type Positions = BTreeMap<(TopicId, i32), SharePartition>;
 
 /// A partition, and the leader epoch in which a state was written.
 type Written = (PartitionName, LeaderEpoch);
 
-/// The state of one share group while it is read.
-struct Reading<'a> {
-    group: &'a str,
-    positions: &'a Positions,
-    unread: Vec<(TopicId, i32)>,
+/// The stored state of one share group, as far as it was read.
+#[derive(Debug)]
+pub struct ShareReading {
+    unread: BTreeSet<(TopicId, i32)>,
     /// Why they are unread.
     why: &'static str,
     states: Vec<((TopicId, i32), ShareState, Option<Written>)>,
 }
 
+impl ShareReading {
+    /// Whether all partitions were read.
+    ///
+    /// # Errors
+    /// Why some have only their start offsets.
+    pub fn outcome(&self) -> Result<(), &'static str> {
+        self.unread.is_empty().then_some(()).ok_or(self.why)
+    }
+}
+
 impl Cluster {
-    /// An error of [`Self::add_share_ranges`].
+    /// An error of [`ShareReading::outcome`].
     pub const LACKS_CLUSTER_ACTION: &str = "this user lacks ClusterAction on the cluster";
 
     /// The start offsets of a share group. That of a partition from which it has never fetched is negative.
@@ -43,41 +52,67 @@ impl Cluster {
         })
     }
 
-    /// Adds what is known of the records behind the start offsets of each group. It fences no leader. An error says why some
-    /// partitions of a group still have their start offsets only.
+    /// What is stored of the records behind the start offsets of each group, in one round trip. It fences no leader.
+    pub fn read_share_states(&mut self, groups: &[(String, Positions)]) -> Vec<ShareReading> {
+        let (mut readings, mut asked, mut requests) = (Vec::new(), Vec::new(), Vec::new());
+        let nodes = Vec::from_iter(self.client.known_brokers().into_keys());
+        for (at, (group, positions)) in groups.iter().enumerate() {
+            let started = positions.iter().filter(|it| it.1.start >= 0);
+            let keys = Vec::from_iter(started.map(|it| *it.0));
+            // Each node answers for the partitions whose state it keeps.
+            for node in nodes.iter().filter(|_| !keys.is_empty()) {
+                let request = calls::read_share_state(group, &keys, LeaderEpoch::NONE);
+                let request = request.map(|mut states| {
+                    states.retain(|_, it| it.error_code != ErrorCode::NotCoordinator.code());
+                    states
+                });
+                requests.push((Target::Broker(*node), request));
+                asked.push((at, *node));
+            }
+            readings.push(ShareReading {
+                unread: keys.into_btree(),
+                why: "a coordinator of its state did not answer",
+                states: Vec::new(),
+            });
+        }
+        let answers = self.client.call_all(&requests, InFlight::READS);
+        for ((at, node), answer) in asked.into_iter().zip(answers) {
+            let ((group, positions), reading) = (&groups[at], &mut readings[at]);
+            for (key, mut state) in answer.unwrap_or_default() {
+                let Some(position) = positions
+                    .get(&key)
+                    .filter(|_| reading.unread.contains(&key))
+                else {
+                    continue;
+                };
+                if state.error_code == ErrorCode::InvalidRequest.code() {
+                    state = self.read_in_stored_epoch(node, group, key).unwrap_or(state);
+                }
+                if state.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+                    reading.why = Self::LACKS_CLUSTER_ACTION;
+                }
+                let written = written_epoch(&state);
+                if let Some(state) = ShareState::of_answer(&state) {
+                    let topic = TopicName::new(&position.topic).ok();
+                    let name = topic.map(|it| (it, PartitionIndex(position.partition)));
+                    reading.states.push((key, state, name.zip(written)));
+                    reading.unread.remove(&key);
+                }
+            }
+        }
+        readings
+    }
+
+    /// Adds to each group what was read of it, and is of records that the logs still have.
     pub fn add_share_ranges(
         &mut self,
         groups: &mut [(String, Positions)],
-    ) -> Vec<Result<(), &'static str>> {
-        let mut readings = Vec::from_iter(groups.iter().map(|(group, positions)| {
-            Reading {
-                group,
-                positions,
-                unread: Vec::from_iter(
-                    positions
-                        .iter()
-                        .filter(|it| it.1.start >= 0)
-                        .map(|it| *it.0),
-                ),
-                why: "a coordinator of its state did not answer",
-                states: Vec::new(),
-            }
-        }));
-        // Each node answers for the partitions whose state it keeps.
-        for node in self.client.known_brokers().into_keys() {
-            self.read_states(node, &mut readings);
-        }
-        let written = readings
-            .iter()
-            .flat_map(|it| &it.states)
-            .filter_map(|it| it.2.clone());
-        let ends = self.epoch_ends(written.into_btree());
-        let outcomes = readings
-            .into_iter()
-            .map(|it| (it.states, it.unread.is_empty().then_some(()).ok_or(it.why)));
-        let (states, outcomes): (Vec<_>, Vec<_>) = outcomes.unzip();
-        for ((_, positions), states) in groups.iter_mut().zip(states) {
-            for (key, mut state, written) in states {
+        readings: Vec<ShareReading>,
+    ) {
+        let states = readings.iter().flat_map(|it| &it.states);
+        let ends = self.epoch_ends(states.filter_map(|it| it.2.clone()).into_btree());
+        for ((_, positions), reading) in groups.iter_mut().zip(readings) {
+            for (key, mut state, written) in reading.states {
                 let end = written.and_then(|it| ends.get(&it).copied());
                 // Its leader cuts a state after a loss of records only when a member fetches.
                 if let Some(end) = end.filter(|it| *it >= Offset::ZERO) {
@@ -85,41 +120,6 @@ impl Cluster {
                 }
                 let position = positions.get_mut(&key).expect("it was looked up before");
                 position.set_state(&state);
-            }
-        }
-        outcomes
-    }
-
-    /// Asks a node for all that is unread, in one round trip.
-    fn read_states(&mut self, node: NodeId, readings: &mut [Reading<'_>]) {
-        let open = Vec::from_iter(readings.iter_mut().filter(|it| !it.unread.is_empty()));
-        let requests = Vec::from_iter(open.iter().map(|it| {
-            let request = calls::read_share_state(it.group, &it.unread, LeaderEpoch::NONE);
-            (Target::Broker(node), request)
-        }));
-        let answers = self.client.call_all(&requests, InFlight::READS);
-        drop(requests);
-        for (reading, answer) in open.into_iter().zip(answers) {
-            for (key, mut state) in answer.unwrap_or_default() {
-                if state.error_code == ErrorCode::InvalidRequest.code() {
-                    state = self
-                        .read_in_stored_epoch(node, reading.group, key)
-                        .unwrap_or(state);
-                }
-                if state.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
-                    reading.why = Self::LACKS_CLUSTER_ACTION;
-                }
-                let written = written_epoch(&state);
-                if let Some((position, state)) = reading
-                    .positions
-                    .get(&key)
-                    .zip(ShareState::of_answer(&state))
-                {
-                    let topic = TopicName::new(&position.topic).ok();
-                    let name = topic.map(|it| (it, PartitionIndex(position.partition)));
-                    reading.states.push((key, state, name.zip(written)));
-                    reading.unread.retain(|it| *it != key);
-                }
             }
         }
     }

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use chronik_admin::configs;
-use chronik_admin::{groups, users};
+use chronik_admin::{configs, users};
 use chronik_client::calls::{self, ConfigResource, LogDir};
 use chronik_client::{
     ClientError, ClientResult, EARLIEST, Fetched, IfMissing, Isolation, OrRefused, Reader, Target,
@@ -156,16 +155,6 @@ impl Cluster {
         Ok(broker)
     }
 
-    /// The type of each group. Before Kafka 3.8 all are classic.
-    pub(crate) fn group_kinds(&mut self) -> ClientResult<BTreeMap<String, String>> {
-        let listed = self.with_retries(None, |it| groups::list(&mut it.client, &[]))?;
-        let kind = |told: Option<String>| told.as_deref().unwrap_or("classic").to_lowercase();
-        Ok(listed
-            .into_iter()
-            .map(|it| (it.group, kind(it.r#type)))
-            .into_btree())
-    }
-
     /// The users of SCRAM.
     pub(crate) fn users(&mut self) -> ClientResult<BTreeSet<User>> {
         let listed = self.with_retries(None, |it| users::list(&mut it.client))?;
@@ -181,15 +170,17 @@ impl Cluster {
         shown.map_or(0, |it| it.map_or(0, |all| all.len()))
     }
 
-    /// Those of all brokers.
+    /// Those of all brokers that the last Metadata has named.
     fn directories(&mut self, topics: Option<&[&Topic]>) -> ClientResult<Vec<LogDir>> {
-        let call = calls::describe_log_dirs(topics);
+        let mut is_stale = self.client.known_brokers().is_empty();
         self.with_retries(None, |it| {
             let mut all = Vec::new();
-            for node in it.client.nodes()? {
+            if std::mem::replace(&mut is_stale, true) {
+                it.client.nodes()?;
+            }
+            for (node, answer) in it.call_brokers(|| calls::describe_log_dirs(topics)) {
                 let what = &format!("read the disks of broker {}", node.0);
-                let answer = it.client.call(Target::Broker(node), &call)?;
-                let directories = answer.or_refused(what)?;
+                let directories = answer?.or_refused(what)?;
                 // Before version 3 a refusal is an answer without directories.
                 if directories.is_empty() {
                     check(ErrorCode::ClusterAuthorizationFailed.code(), None, what)?;

@@ -2,19 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use chronik_client::calls::{self, CoordinatorKind};
-use chronik_client::{ClientError, ClientResult, IfMissing, OrRefused, Target, check};
+use chronik_client::calls::{self, CoordinatorKind, TransactionState};
+use chronik_client::{ClientError, ClientResult, IfMissing, InFlight, OrRefused, Target, check};
 use chronik_mirror::transactions::copy_of;
 use chronik_model::batch::partition_for_group;
 use chronik_model::codec::field::Field;
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, TopicName};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId};
 use chronik_protocol::ApiKey;
-use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::handover::{
     HandoverRequest, HandoverResponse, HandoverStep, ProducerCopy, Standing, Warrant,
 };
+use chronik_protocol::own::{OwnRequest, OwnResponse};
 
-use super::Cluster;
+use super::{Cluster, transactions_topic};
 
 /// Ids in one request. Producers of the same shard wait while a coordinator goes through them.
 const IDS_AT_ONCE: usize = 1_000;
@@ -25,8 +25,8 @@ impl Cluster {
     /// Asks each broker for all its ids, as a promotion and a backup do. `false` if one is too old for that.
     pub(crate) fn try_transactional_ids(&mut self) -> ClientResult<bool> {
         self.with_retries(None, |it| {
-            let mut nodes = it.client.nodes()?.into_iter();
-            nodes.try_fold(true, |all, node| Ok(it.ids_of(node)?.is_some() && all))
+            it.client.nodes()?;
+            Ok(it.ids_by_node()?.values().all(Option::is_some))
         })
     }
 
@@ -35,11 +35,16 @@ impl Cluster {
     /// A broker says nothing of ids without a coordinator. So the list counts only if the coordinators stayed the same.
     pub fn transactional_ids(&mut self) -> ClientResult<Vec<ProducerCopy>> {
         self.with_retries(None, |it| {
-            let (before, mut all) = (it.transaction_coordinators(LIST)?, Vec::new());
-            for node in it.client.nodes()? {
-                for ids in it.ids_of(node)?.unwrap_or_default().chunks(IDS_AT_ONCE) {
-                    all.extend(it.describe_ids(node, ids)?);
+            let (before, mut describes) = (it.transaction_coordinators(LIST)?, Vec::new());
+            for (node, ids) in it.ids_by_node()? {
+                for some in ids.unwrap_or_default().chunks(IDS_AT_ONCE) {
+                    let describe = calls::describe_transactions(some).map(copies_of);
+                    describes.push((Target::Broker(node), describe));
                 }
+            }
+            let mut all = Vec::new();
+            for copies in it.client.call_all(&describes, InFlight::READS) {
+                all.extend(copies??);
             }
             match before == it.transaction_coordinators(LIST)? {
                 true => Ok(all),
@@ -54,7 +59,9 @@ impl Cluster {
             return Ok(0);
         };
         // A cluster that can not take them gets no coordinators.
-        self.with_retries(None, |it| it.hand_over(Target::Any, &[]))?;
+        self.with_retries(None, |it| {
+            taken(&it.client.call(Target::Any, &handover(&[]))?)
+        })?;
         let create = calls::find_coordinator(CoordinatorKind::Transaction, &first.transactional_id);
         self.with_retries(None, |it| {
             it.client.ask_any(&create)?.or_refused(RESTORE)?;
@@ -73,18 +80,17 @@ impl Cluster {
             }
             let chunks = (by_node.iter())
                 .flat_map(|(node, all)| all.chunks(IDS_AT_ONCE).map(|it| (*node, it)));
-            chunks
-                .map(|(node, some)| it.hand_over(Target::Broker(node), some))
-                .sum()
+            let calls = chunks.map(|(node, some)| (Target::Broker(node), handover(some)));
+            let answers = it.client.call_all(&Vec::from_iter(calls), InFlight::READS);
+            answers.into_iter().map(|answer| taken(&answer?)).sum()
         })
     }
 
     /// By partition of `__transaction_state`. There are none if it does not exist, or the client may not see it.
     fn transaction_coordinators(&mut self, what: &str) -> ClientResult<Vec<(NodeId, LeaderEpoch)>> {
-        let name = TopicName::new("__transaction_state").expect("it is a valid name");
-        let metadata = self
-            .client
-            .ask_any(&calls::metadata(Some(&[name]), IfMissing::Fail))?;
+        let call = calls::metadata(Some(&[transactions_topic()]), IfMissing::Fail);
+        let metadata = self.client.ask_any(&call)?;
+        self.client.note_brokers(metadata.brokers);
         let partitions = metadata.topics.iter().flat_map(|it| &it.partitions);
         let leaders: Option<_> = partitions
             .map(|it| Some((it.leader?, it.leader_epoch)))
@@ -93,48 +99,49 @@ impl Cluster {
     }
 
     /// `None` from a broker that is too old.
-    fn ids_of(&mut self, node: NodeId) -> ClientResult<Option<Vec<String>>> {
-        match self
-            .client
-            .call(Target::Broker(node), &calls::list_transactions(&[], &[]))
-        {
-            Err(ClientError::Unsupported { .. }) => Ok(None),
-            listed => listed?.or_refused(LIST).map(Some),
+    fn ids_by_node(&mut self) -> ClientResult<BTreeMap<NodeId, Option<Vec<String>>>> {
+        let mut all = BTreeMap::new();
+        for (node, listed) in self.call_brokers(|| calls::list_transactions(&[], &[])) {
+            let ids = match listed {
+                Err(ClientError::Unsupported { .. }) => None,
+                listed => Some(listed?.or_refused(LIST)?),
+            };
+            all.insert(node, ids);
         }
+        Ok(all)
     }
+}
 
-    fn describe_ids(&mut self, node: NodeId, ids: &[String]) -> ClientResult<Vec<ProducerCopy>> {
-        let mut states = self
-            .client
-            .call(Target::Broker(node), &calls::describe_transactions(ids))?;
-        states.retain(|it| it.error_code != ErrorCode::TransactionalIdNotFound.code());
-        states
-            .iter()
-            .try_for_each(|it| check(it.error_code, None, LIST))?;
-        Ok(states.iter().filter_map(copy_of).collect())
-    }
+fn copies_of(mut states: Vec<TransactionState>) -> ClientResult<Vec<ProducerCopy>> {
+    states.retain(|it| it.error_code != ErrorCode::TransactionalIdNotFound.code());
+    (states.iter()).try_for_each(|it| check(it.error_code, None, LIST))?;
+    Ok(states.iter().filter_map(copy_of).collect())
+}
 
-    fn hand_over(&mut self, target: Target, copies: &[ProducerCopy]) -> ClientResult<usize> {
-        let request = HandoverRequest {
-            mirror: String::new(),
-            step: HandoverStep::Producers {
-                writer: Warrant {
-                    version: 0,
-                    replaces: false,
-                },
-                producers: copies.to_vec(),
+fn handover(copies: &[ProducerCopy]) -> OwnRequest<{ ApiKey::Handover.code() }> {
+    let request = HandoverRequest {
+        mirror: String::new(),
+        step: HandoverStep::Producers {
+            writer: Warrant {
+                version: 0,
+                replaces: false,
             },
-        };
-        let request = OwnRequest::<{ ApiKey::Handover.code() }>(request.encode());
-        let answer = HandoverResponse::decode(&self.client.call(target, &request)?.0);
-        let answer = answer.map_err(|error| ClientError::cannot(RESTORE, error))?;
-        let standings = answer.entries.iter().map(|it| it.standing);
-        let Some(code) = answer
-            .error
-            .or_else(|| standings.clone().find_map(Result::err))
-        else {
-            return Ok(standings.filter(|it| *it == Ok(Standing::Held)).count());
-        };
-        Err(ClientError::refused(RESTORE, code.code(), None))
-    }
+            producers: copies.to_vec(),
+        },
+    };
+    OwnRequest(request.encode())
+}
+
+/// How many ids a coordinator has taken.
+fn taken(response: &OwnResponse) -> ClientResult<usize> {
+    let answer = HandoverResponse::decode(&response.0);
+    let answer = answer.map_err(|error| ClientError::cannot(RESTORE, error))?;
+    let standings = answer.entries.iter().map(|it| it.standing);
+    let Some(code) = answer
+        .error
+        .or_else(|| standings.clone().find_map(Result::err))
+    else {
+        return Ok(standings.filter(|it| *it == Ok(Standing::Held)).count());
+    };
+    Err(ClientError::refused(RESTORE, code.code(), None))
 }

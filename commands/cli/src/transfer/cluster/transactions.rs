@@ -1,63 +1,92 @@
 //! Transactions, as their partitions and their coordinators know them (KIP-664).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_admin::transactions;
+use chronik_client::calls::PartitionName;
 use chronik_client::{
-    ClientError, ClientResult, IfMissing, LATEST, LogMark, OrRefused, Target, Topic, calls, check,
+    ClientError, ClientResult, IfMissing, InFlight, LATEST, LogMark, OrRefused, Target, Topic,
+    calls, check,
 };
 use chronik_mirror::check::OpenTransaction;
 use chronik_model::codec::field::Field;
-use chronik_model::{ErrorCode, Form, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, Form, IntoBTree, LeaderEpoch, NodeId};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::handover::{HandoverRequest, HandoverResponse, HandoverStep};
 
-use super::Cluster;
-use super::logs::Named;
+use super::{Cluster, TRANSACTIONS_TOPIC, transactions_topic};
 
 /// Most partitions of one DescribeProducers. Each may have many producers.
 const PARTITIONS_AT_ONCE: usize = 100;
 
+/// How far `__transaction_state` is. It has no partitions if it does not exist.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TransactionLog {
+    leaders: Vec<(NodeId, LeaderEpoch)>,
+    /// The high watermarks.
+    ends: Vec<i64>,
+}
+
 impl Cluster {
-    /// See [`transactions::open`].
+    /// [`transactions::open`], by topic and index.
     pub(crate) fn open_transactions(
         &mut self,
-        named: Named<'_>,
-    ) -> ClientResult<Vec<OpenTransaction>> {
-        self.with_retries(Some(named.0), |it| {
-            let partition = (named.0.clone(), PartitionIndex(named.1));
-            let open = transactions::open(&mut it.client, &[partition])?;
-            let open = open.iter().filter_map(|(producer, id)| {
-                Some(OpenTransaction {
-                    start_offset: producer.start_offset?,
-                    last_ms: producer.last_ms,
-                    is_coordinated: id.is_some(),
-                })
+        names: &[PartitionName],
+    ) -> ClientResult<BTreeMap<(String, i32), Vec<OpenTransaction>>> {
+        let open = self.with_retries(None, |it| transactions::open(&mut it.client, names))?;
+        let mut all = BTreeMap::<_, Vec<_>>::new();
+        for (producer, id) in open {
+            let open = producer.start_offset.map(|start_offset| OpenTransaction {
+                start_offset,
+                last_ms: producer.last_ms,
+                is_coordinated: id.is_some(),
             });
-            Ok(open.collect())
-        })
+            all.entry((producer.topic, producer.partition))
+                .or_default()
+                .extend(open);
+        }
+        Ok(all)
     }
 
-    /// The high watermarks of `__transaction_state`, or none if it does not exist. It is asked once only.
-    pub fn transaction_log_ends(&mut self) -> ClientResult<Vec<i64>> {
+    /// It is asked once only, of the leaders that `told` names if that has the topic.
+    pub fn transaction_log(&mut self, told: &[Topic]) -> ClientResult<TransactionLog> {
         let what = "read the ends of __transaction_state";
-        let name = TopicName::new("__transaction_state").expect("it is a valid name");
-        let call = calls::metadata(Some(&[name]), IfMissing::Fail);
-        let mut topics = self.client.ask_any(&call)?.topics;
+        let known = told
+            .iter()
+            .filter(|it| it.name.as_str() == TRANSACTIONS_TOPIC);
+        let mut topics = Vec::from_iter(known.cloned());
+        if topics.is_empty() {
+            let call = calls::metadata(Some(&[transactions_topic()]), IfMissing::Fail);
+            topics = self.client.ask_any(&call)?.topics;
+        }
         topics.retain(|it| it.error_code != ErrorCode::UnknownTopicOrPartition.code());
         (topics.iter()).try_for_each(|it| check(it.error_code, None, what))?;
         let ends = self.offsets(&topics, LogMark::uncommitted(LATEST), false);
         let ends: Result<_, String> = ends.into_iter().flatten().collect();
-        ends.map_err(|why| ClientError::cannot(what, why))
+        let partitions = topics.iter().flat_map(|it| &it.partitions);
+        Ok(TransactionLog {
+            leaders: Vec::from_iter(
+                partitions.filter_map(|it| Some((it.leader?, it.leader_epoch))),
+            ),
+            ends: ends.map_err(|why| ClientError::cannot(what, why))?,
+        })
     }
 
-    /// A transactional id whose commit has not reached all of its partitions. Brokers before Kafka 3.0 tell none.
-    pub fn unfinished_commit(&mut self) -> ClientResult<Option<String>> {
-        let call = calls::list_transactions(&[], &["PrepareCommit"]);
-        for node in self.client.nodes()? {
-            let ids = match self.client.call(Target::Broker(node), &call) {
+    /// A transactional id whose commit has not reached all of its partitions, as the leaders of `log` tell. Brokers before
+    /// Kafka 3.0 tell none.
+    pub fn unfinished_commit(&mut self, log: &TransactionLog) -> ClientResult<Option<String>> {
+        let nodes: BTreeSet<_> = log.leaders.iter().map(|it| it.0).into_btree();
+        let list = |node| {
+            (
+                Target::Broker(node),
+                calls::list_transactions(&[], &["PrepareCommit"]),
+            )
+        };
+        let lists = Vec::from_iter(nodes.into_iter().map(list));
+        for listed in self.client.call_all(&lists, InFlight::READS) {
+            let ids = match listed {
                 Err(ClientError::Unsupported { .. }) => continue,
                 listed => listed?.or_refused("list the transactions")?,
             };
@@ -70,7 +99,7 @@ impl Cluster {
 
     /// Whether there may be transactional ids that the client is not shown.
     pub fn hides_transactional_ids(&mut self) -> ClientResult<bool> {
-        let has_none = |it: &mut Self| it.transaction_log_ends().is_ok_and(|ends| ends.is_empty());
+        let has_none = |it: &mut Self| it.transaction_log(&[]).is_ok_and(|log| log.ends.is_empty());
         Ok(!self.may_describe_transactions()? && !has_none(self))
     }
 
@@ -112,8 +141,11 @@ impl Cluster {
     /// Asks all transaction coordinators to let producers wait for `duration`, or no longer if that is zero. It is asked once only.
     pub fn pause_transactions(&mut self, duration: Duration) -> ClientResult<()> {
         let what = "pause transactions";
-        let level = self.client.call(Target::Any, &calls::feature_level())?;
-        if level < Some(Form::Field("transaction pause").level()) {
+        let needed = Some(Form::Field("transaction pause").level());
+        if self.level < needed {
+            self.level = self.client.call(Target::Any, &calls::feature_level())?;
+        }
+        if self.level < needed {
             let why = "only Chronik can, from feature version 4 on";
             return Err(ClientError::cannot(what, why));
         }
@@ -123,9 +155,9 @@ impl Cluster {
             step: HandoverStep::Pause { duration_ms },
         };
         let request = OwnRequest::<{ ApiKey::Handover.code() }>(request.encode());
-        for node in self.client.nodes()? {
-            let answer = self.client.call(Target::Broker(node), &request)?;
-            let answer = HandoverResponse::decode(&answer.0);
+        self.client.nodes()?;
+        for (_, answer) in self.call_brokers(|| request.clone()) {
+            let answer = HandoverResponse::decode(&answer?.0);
             if let Some(code) = answer.map_err(|why| ClientError::cannot(what, why))?.error {
                 let advice = "that needs Alter on the cluster";
                 let advice = (code == ErrorCode::ClusterAuthorizationFailed).then_some(advice);

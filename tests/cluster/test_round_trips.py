@@ -1,0 +1,83 @@
+"""On three brokers with transactions and groups, too, commands need at most twice the round trips of kcat."""
+
+import json
+import subprocess
+from pathlib import Path
+
+import pytest
+from confluent_kafka import Producer
+
+from support import wire
+from support.clusters import Cluster
+from support.commands import command, output_of
+from support.deadline import PATIENCE_S, wait_until
+from support.meter import Counts, Meter
+from support.routes import CALM
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.own_hardware, pytest.mark.alone]
+
+FEW = {
+    "transaction.state.log.num.partitions": "3",
+    "offsets.topic.num.partitions": "3",
+    "share.coordinator.state.topic.num.partitions": "3",
+}
+DESCRIBE_PRODUCERS = 61
+
+
+def begin(bootstrap: str, name: str, partitions: int) -> Producer:
+    """A transaction with one record in each partition."""
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": name, "transaction.timeout.ms": 600_000})
+    producer.init_transactions(PATIENCE_S)
+    producer.begin_transaction()
+    for index in range(partitions):
+        producer.produce("t", name, partition=index)
+    assert producer.flush(PATIENCE_S) == 0
+    return producer
+
+
+@pytest.mark.parametrize("partitions", [24, 240])
+def test_backups_and_checks_of_partitions_with_open_transactions(
+    cluster: Cluster, start_broker, kcat: str, tmp_path: Path, record_property, partitions: int
+):
+    def counted(*words: object) -> Counts:
+        with meter.counting() as counts:
+            output_of(at, *words)
+        return counts
+
+    def of_kcat(*words: str, given: str = "") -> int:
+        with meter.counting() as counts:
+            line = [kcat, "-q", "-b", at, *words]
+            subprocess.run(line, capture_output=True, text=True, check=True, timeout=PATIENCE_S, input=given)
+        return counts.round_trips()
+
+    def values(topic: str) -> list[str]:
+        return sorted(output_of(at, "consume", topic, "-b", "-e", "-f", "value").split())
+
+    with Meter(*cluster.nodes) as meter:
+        at, target = meter.bootstrap, start_broker()
+        cluster.start(CALM | FEW).create_topic("t", partitions)
+        for group, *kind in (["readers"], ["workers", "--share"]):
+            output_of(at, "group", "reset-offsets", group, *kind, "--topic", "t", "--to-earliest", "--execute")
+        begin(at, "before", partitions).commit_transaction(PATIENCE_S)
+        unfinished = begin(at, "open", partitions)
+        begin(at, "behind", partitions).commit_transaction(PATIENCE_S)
+        states = lambda: [it["state"] for it in json.loads(output_of(at, "transaction", "list", "-o", "json"))]
+        wait_until("the markers", PATIENCE_S, lambda: "PrepareCommit" not in states())
+
+        reading = of_kcat("-C", "-t", "t", "-e")
+        ours = {"create": counted("backup", "create", tmp_path), "again": counted("backup", "create", tmp_path)}
+        with meter.counting() as ours["check"]:
+            checked = command(target.bootstrap, "mirror", "check", "--from", at)
+        assert checked.returncode in (0, 3) and ours["check"].requests[DESCRIBE_PRODUCERS], checked.stderr
+        ours["restore"] = counted("backup", "restore", tmp_path, "--as", "copy")
+        assert values("copy") == ["before"] * partitions + ["behind"] * partitions
+        lines = "".join(f"{n}:x\n" for n in range(10 * partitions))
+        writing = of_kcat("-P", "-t", "copy", "-K", ":", "-X", "enable.idempotence=true", given=lines)
+        unfinished.abort_transaction(PATIENCE_S)
+
+    trips = {name: it.round_trips() for name, it in ours.items()}
+    figures = f"{trips}; kcat reads in {reading} and writes in {writing}"
+    record_property("round trips", figures)
+    assert max(trips["create"], trips["again"], trips["check"]) <= 2 * reading, figures
+    assert trips["restore"] <= 2 * writing, figures
+    assert ours["create"].round_trips(wire.FETCH) <= 4
