@@ -171,6 +171,16 @@ fn small_partitions_stay_where_the_large_ones_make_the_numbers_even() {
     }
     let plan = sample.plan(Goal::Balance);
     assert!(plan.moves.len() < 200, "{}", plan.moves.len());
+    sample.apply(&plan);
+    // A report that is late changes the rates of all partitions of its leader.
+    for (leader, percent) in (1..=5).flat_map(|it| [(NodeId(it), 95), (NodeId(it), 105)]) {
+        let mut measured = sample.clone();
+        let led = measured.partitions.iter_mut();
+        for held in led.filter(|it| it.replicas[0] == leader) {
+            held.rates.written = held.rates.written * percent / 100;
+        }
+        assert_eq!(text(&measured.plan(Goal::Balance)), "", "{leader:?}");
+    }
 }
 
 #[test]

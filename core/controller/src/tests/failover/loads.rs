@@ -231,12 +231,15 @@ fn a_change_of_leader_gives_a_past_burst_no_more_weight() {
             if changes_leader && second == 5 {
                 bench.moves(&[2, 1, 3]).unwrap();
                 bench.elects(false).unwrap();
+            } else if second == 5 {
+                // As long as those two requests take.
+                bench.passes(400, &FOUR);
             }
             bench.reports_of(&[500; 4], 1, 90_000);
         }
         bench.written().unwrap()[0]
     };
-    assert!(written(true).abs_diff(written(false)) < 100);
+    assert_eq!(written(true), written(false));
 }
 
 #[test]
