@@ -154,16 +154,20 @@ def test_a_change_that_weakens_durability_shows_its_warning(server: ChronikBroke
     person.sees(weak, warning)
 
 
-def test_the_page_of_teams_shows_their_use_beside_their_limits(start_broker, visit):
+def test_the_pages_of_teams_and_traffic_show_what_a_team_uses(start_broker, visit):
     broker = start_broker(SMALL)
     entry = {
         "name": "ads",
         "prefix": "ads.",
-        "users": [MARKUP.replace(":", "").replace(";", "")],
+        "users": [MARKUP.replace(":", "").replace(";", ""), "ANONYMOUS"],
         "limits": {"partitions": 4},
     }
     output_of(broker.bootstrap, "apply", "-", input=json.dumps({"teams": [entry]}))
     create_topic(broker.bootstrap, "ads.t", 3)
     person = visit(broker, "teams")
     person.sees("3 of 4", person.rows("Teams"))
-    person.check_page()
+    person.check_both_widths()
+    person.follow("Traffic")
+    person.sees("ads", person.rows("Traffic by team"))
+    person.sees("ANONYMOUS", person.rows("Traffic by user"))
+    person.check_both_widths()

@@ -1,6 +1,7 @@
 """The audit log names each change with its object and its new value, whatever the level of the other loggers."""
 
 import json
+import struct
 from contextlib import closing
 
 import pytest
@@ -8,11 +9,14 @@ import pytest
 from schemas.registries import fixed
 from security.logins import ADMIN, Session
 from security.tenants import ANN, Tenants, header
-from support.deadline import wait_until
+from support import wire
+from support.deadline import wait_until, watch
+from teams.shared import Shared, login
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.kafka_tools]
 
 PATIENCE_S = 20.0
+DELETE_TOPICS, CREATE_DELEGATION_TOKEN = 20, 38
 AUDIT = "chronik_server::audit"
 Entry = tuple[str, str, str | None]
 
@@ -83,10 +87,6 @@ def test_an_entry_has_the_change_its_object_and_the_new_value(server: Audited):
         session.must(
             "IncrementalAlterConfigs", resources=[{"resourceType": 4, "resourceName": "1", "configs": [secret]}]
         )
-        # A consumer that assigns its partitions itself has one entry.
-        for offset in range(3):
-            commit = {"name": "t", "topicId": session.topic_id("t"), "partitions": [{"committedOffset": offset}]}
-            session.must("OffsetCommit", groupId="alone", topics=[commit])
     server.registry.register("t-value", fixed(1), **header(ADMIN))
     server.registry.get("POST /subjects/t-value", fixed(1), **header(ADMIN))
     server.registry.get("DELETE /subjects/t-value", **header(ADMIN))
@@ -94,12 +94,56 @@ def test_an_entry_has_the_change_its_object_and_the_new_value(server: Audited):
     assert others == [
         ("reassignment started", "t-0", "replicas 1"),
         ("setting set", "plugin.password of broker 1", "(hidden)"),
-        ("offset set", "t-0 in group alone", "0"),
     ]
     assert registered[:2] == ("schema registered", "POST /subjects/t-value/versions")
     assert deleted == ("schema deleted", "DELETE /subjects/t-value", "[1]")
     assert "very-secret" not in server.node.stderr()
     expect("topic delete t", ("topic deleted", "t", None))
+
+
+def test_no_reset_of_offsets_hides_among_the_commits_of_a_consumer(server: Audited):
+    server.admin("topic create c -p 1")
+    server.admin("group reset-offsets first --topic c:0 --to-offset 0 --execute")
+    written = lambda: [int(it[2] or "") for it in server.entries() if it[1] == "c-0 in group alone"]
+    with closing(Session(server.node)) as session:
+        for offset in [9, 2, 30, *range(40, 100), 7, 8, 500]:
+            commit = {"name": "c", "topicId": session.topic_id("c"), "partitions": [{"committedOffset": offset}]}
+            session.must("OffsetCommit", groupId="alone", topics=[commit])
+        assert written() == [9, 2, 30, 40, 41, 99, 7]
+    assert watch("the last", written, lambda it: len(it) > 7)[7:] == [500]
+
+
+def test_the_name_of_a_topic_hides_no_deletion(server: Audited):
+    server.admin("produce app-repartition a b")
+    deleted = ("records deleted", "app-repartition-0", "log start offset 1")
+    server.expect("topic delete-records app-repartition:0 --before 1", deleted)
+
+
+def test_a_client_that_hangs_up_leaves_an_entry_for_its_token(server: Audited):
+    for _ in range(20):
+        with ADMIN.connect(server.node.port) as connection:
+            connection.sock.sendall(wire.request(CREATE_DELEGATION_TOKEN, 1, 1, struct.pack(">iq", 0, -1)))
+    with closing(Session(server.node)) as session:
+        session.must("CreateDelegationToken", ownerPrincipalName=None, maxLifetimeMs=-1)
+        tokens = session.must("DescribeDelegationToken", owners=None)["tokens"]
+        made = {it[1] for it in server.entries() if it[0] == "delegation token created"}
+        assert len(tokens) > 10 and {it["tokenId"] for it in tokens} <= made
+        session.must("ExpireDelegationToken", hmac=tokens[0]["hmac"], expiryTimePeriodMs=-1)
+    assert ("delegation token changed", tokens[0]["tokenId"], "expired") in server.entries()
+
+
+def test_a_change_that_may_still_be_made_has_an_entry(request: pytest.FixtureRequest):
+    shared = Shared.of_three(request, {})
+    assert shared.create("root", "t") == 0
+    controller = next(it for it in shared.nodes if it.is_controller())
+    with login("root").connect(controller.port) as connection:
+        for node in shared.nodes:
+            if node is not controller:
+                node.kill9()
+        connection.sock.sendall(
+            wire.request(DELETE_TOPICS, 1, 1, wire.array([wire.string("t")]) + struct.pack(">i", 9))
+        )
+    controller.wait_for_line("outcome unknown", "topic deleted: t", "User:root")
 
 
 def test_only_its_own_level_switches_the_audit_log_off(server: Audited):

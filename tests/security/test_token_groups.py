@@ -152,7 +152,9 @@ def test_the_claim_may_be_nested_or_have_dots_in_its_name(
     server.properties |= sasl_listener(server, BEARER) | issuer.properties() | {"super.users": "Group:ops"}
     server.properties["listener.name.clients.chronik.oauthbearer.groups.claim.name"] = name
     serve(request, server)
-    for number, (one, expected) in enumerate([*((it, 0) for it in claims), ({"groups": ["ops"]}, TOPIC_REFUSED)]):
+    # Whoever may create a group with such a name is not in ops.
+    refused = [({"groups": ["ops"]}, TOPIC_REFUSED), ({name: ["ops ", "\u00a0ops"]}, TOPIC_REFUSED)]
+    for number, (one, expected) in enumerate([*((it, 0) for it in claims), *refused]):
         with closing(Caller(server, issuer.login("ann", **one))) as caller:
             assert max(error_codes(caller.ask("CreateTopics", topics=[new_topic(f"t{number}")]))) == expected
 

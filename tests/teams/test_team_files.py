@@ -42,7 +42,7 @@ def test_an_entry_stands_for_its_acls_and_takes_them_along(request: pytest.Fixtu
     assert (history[-1]["resource"], history[-1]["key"]) == ("team ads", "users")
     assert "ACLs would not follow" in shared.run("config", "revert", history[-1]["change"], status=1).stderr
 
-    for words in (["team", "list"], ["export", "--only", "teams"], ["apply", path]):
+    for words in (["export", "--only", "teams"], ["apply", path]):
         assert "AUTHORIZATION_FAILED" in shared.run(*words, user="ads", status=1).stderr
     shared.apply("--delete-unlisted", "teams", teams=[])
     assert acls() == {("User:pay", "ads.t")} and "ads.t" in shared.run("topic", "list").stdout
@@ -70,6 +70,45 @@ def test_topics_are_held_to_the_team_of_their_file(request: pytest.FixtureReques
     ]:
         said = shared.apply(teams=[team("pay") | wrong], status=2)
         assert words in said and "file.yaml:" in said
+
+
+def test_apply_changes_nothing_if_the_brokers_would_refuse_a_later_step(request: pytest.FixtureRequest):
+    shared = Shared.of_three(request, {"log.retention.hours": "48", "num.partitions": "3"})
+    old = {"name": "pay.t", "partitions": 1, "config": {"retention.ms": "1h"}}
+    pay, short = team("pay", limits={"partitions": 4}), {"retention.ms": "..1d"}
+    shared.apply(teams=[pay], topics=[old])
+    before, new = shared.run("export").stdout, {"name": "ads.t"}
+    for words, sections in [
+        ("retention.ms=172800000", {"teams": [team("ads", bounds=short)], "topics": [new]}),
+        ("no room for 3 more", {"teams": [team("ads", limits={"partitions": 2})], "topics": [new]}),
+        ("no replicas=3", {"teams": [team("ads", bounds={"replicas": 2})], "topics": [new]}),
+        ("no node could be stopped", {"teams": [team("ads")], "topics": [new | {"replicas": 1}]}),
+        ("retention.ms=172800000", {"teams": [pay | {"bounds": short}], "topics": [old | {"config": {}}]}),
+        ("retention.ms=", {"teams": [pay | {"prefix": "x.", "bounds": short}], "topics": [{"name": "pay.u"}]}),
+        ("has 2 of its 4", {"teams": [pay], "topics": [{"name": "pay.u"}, old | {"partitions": 2}]}),
+        ("OAUTHBEARER", {"teams": [team("ads", users=["Group:sellers"])]}),
+        ("OAUTHBEARER", {"topics": [new], "acls": [{"deny": "Group:x", "topic": "t", "operations": ["read"]}]}),
+    ]:
+        said = shared.apply("--prune", "--yes", status=2, **sections)
+        assert said.count(words) == 1 and "file.yaml:" in said and shared.run("export").stdout == before, said
+    shared.apply(teams=[team("ads", bounds={"retention.ms": "2d", "replicas": 3, "partitions": 3})], topics=[new])
+
+
+def test_the_history_has_quotas(request: pytest.FixtureRequest):
+    shared = Shared.of_one(request)
+    for rate in (1, 1, 2):
+        shared.run("quota", "set", "--user", "bob", f"producer_byte_rate={rate}")
+    shared.run("quota", "delete", "--user", "bob")
+    history = lambda user: json.loads(shared.run("config", "history", "-o", "json", user=user).stdout)
+
+    changes = history("root")
+
+    assert [(it["old"], it["new"]) for it in changes] == [(None, "1"), ("1", "2"), ("2", None)]
+    named = {(it["user"], it["resource"], it["key"]) for it in changes}
+    assert named == {("User:root", "quota of user=bob", "producer_byte_rate")} and history("ads") == []
+    assert "quota set" in shared.run("config", "revert", changes[-1]["change"], status=1).stderr
+    shared.nodes[0].restart()
+    assert history("root") == changes
 
 
 def test_backups_and_mirrors_bring_teams(start_broker, tmp_path: Path):

@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import os
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -24,6 +25,8 @@ from support.serving import scratch, serve
 from teams.shared import MIB, POLICY_VIOLATION, SETTINGS, USERS, Shared, login, team
 
 pytestmark = pytest.mark.chronik_only
+
+TINY_BATCHES = 27_000 if os.environ.get("CHRONIK_PROFILE") == "full" else 2_000
 
 
 @pytest.mark.gate
@@ -209,7 +212,7 @@ def test_one_team_does_its_worst_and_another_sees_no_error(request: pytest.Fixtu
     with ThreadPoolExecutor() as pool:
         other = pool.submit(work_until, done, shared)
         try:
-            segments = pool.submit(deliver, tiny, "ads.tiny", [bytes(600)] * 2_000)
+            segments = pool.submit(deliver, tiny, "ads.tiny", [bytes(600)] * TINY_BATCHES)
             topics, filled = pool.submit(make_topics), pool.submit(fill)
             groups = shared.commit_many("ads", [f"ads.job-{number}" for number in range(6_800)], "ads.t")
             served = connect()
@@ -224,9 +227,44 @@ def test_one_team_does_its_worst_and_another_sees_no_error(request: pytest.Fixtu
     assert work_until(done, shared) == 1
 
     assert set(groups) == {0, POLICY_VIOLATION} and all(20 < it <= 30 for it in served)
-    assert 50 <= shared.use_of("ads", "groups") <= 150 and 24 * MIB <= shared.use_of("ads", "bytes") < 48 * MIB
+    assert 50 <= shared.use_of("ads", "groups") <= 150 and 24 * MIB <= shared.use_of("ads", "bytes") < 30 * MIB
     assert shared.use_of("ads", "connections") == 30
     shared.run("cluster", "status", "--safe-to-stop", 1, "--wait", "60s")
+
+
+def test_a_burst_to_many_partitions_ends_near_the_limit_and_one_below_it_loses_nothing(request: pytest.FixtureRequest):
+    shared = Shared.of_three(request, {})
+    teams = [team(name, limits={"bytes": "6M"}) for name in ("ads", "pay")]
+    shared.apply(teams=teams, topics=[{"name": "ads.t", "partitions": 6}, {"name": "pay.t", "partitions": 2}])
+    producer = lambda user, **more: shared.producer(user, **{"batch.size": 21_000, "enable.idempotence": False} | more)
+    ads, spread = producer("ads"), [{"value": bytes(10_000), "partition": number % 6} for number in range(1_200)]
+    assert set(deliver(ads, "ads.t", spread[:6])) == {0}
+    watch("the count", lambda: shared.use_of("ads", "bytes"), lambda it: it > 180_000)
+
+    codes = deliver(ads, "ads.t", spread)
+
+    # A tenth, and a batch for each partition.
+    assert set(codes) == {0, POLICY_VIOLATION} and 5.9 * MIB < (6 + codes.count(0)) * 30_000 < 6.6 * MIB + 6 * 63_000
+    values, reader = [b"%010000d" % number for number in range(90)], shared.config("pay") | {"group.id": "pay.g"}
+    for index, acks in enumerate((0, -1)):
+        records = [{"value": it, "partition": index} for it in values]
+        pay = producer("pay", acks=acks, retries=0)
+        assert set(deliver(pay, "pay.t", records)) == {0}
+        read = lambda at=index: [it.value() for it in messages("", [TopicPartition("pay.t", at, -2)], **reader)]
+        assert watch("the records", read, lambda it: len(it) >= len(values)) == values
+
+
+def test_a_member_sees_the_use_of_its_own_team(request: pytest.FixtureRequest):
+    shared = Shared.of_one(request)
+    teams = [team("ads", limits={"partitions": 9}), team("hr")]
+    shared.apply(teams=teams, topics=[{"name": "ads.t", "partitions": 2}])
+
+    (own,) = json.loads(shared.run("team", "list", "-o", "json", user="ads").stdout)
+
+    assert (own["name"], own["partitions"]) == ("ads", {"used": 2, "limit": 9})
+    for user, words in [("pay", "team list"), ("ads", "cluster status")]:
+        assert "AUTHORIZATION_FAILED" in shared.run(*words.split(), user=user, status=1).stderr
+    assert len(json.loads(shared.run("team", "list", "-o", "json").stdout)) == 2
 
 
 def test_the_bytes_of_a_team_count_once_through_a_failover(request: pytest.FixtureRequest):

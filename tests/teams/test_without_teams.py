@@ -3,14 +3,19 @@
 import itertools
 import re
 import string
+import struct
+import uuid
 
 import pytest
 
+from support import wire
+from support.codes import MOVING, final_code
 from support.commands import command, output_of
-from support.deadline import PATIENCE_S, wait_until
+from support.deadline import PATIENCE_S, Deadline, wait_until
+from support.flink_ids import INIT_PRODUCER_ID
 from support.metrics import scrape
 from support.producing import deliver
-from teams.shared import MIB, POLICY_VIOLATION, Shared, login
+from teams.shared import MIB, POLICY_VIOLATION, Shared, commit_frame, login, team
 
 pytestmark = pytest.mark.chronik_only
 
@@ -42,6 +47,42 @@ def test_ids_without_digits_do_not_stop_another_prefix(request: pytest.FixtureRe
     wait_until("the limit", PATIENCE_S, lambda: POLICY_VIOLATION in commit())
 
     assert shared.commit("pay", "pay.new", "pay.t") == 0
+
+
+@pytest.mark.parametrize(
+    ("kind", "has_teams"), [("group", False), ("transactional-id", False), ("transactional-id", True)]
+)
+def test_random_ids_stop_only_their_user_or_team(request: pytest.FixtureRequest, kind: str, has_teams: bool):
+    settings = {"chronik.memory.state.bytes": str(8 * MIB), "transaction.state.log.num.partitions": "3"}
+    shared = Shared.of_one(request, settings)
+    anything = [{"allow": "User:*", it: "*", "operations": ["all"]} for it in (kind, "topic")]
+    shared.apply(acls=anything, topics=[{"name": "t"}], teams=[team("ads"), team("pay")] if has_teams else [])
+    assert shared.commit("root", "first", "t") == 0
+    shared.producer("root", **{"transactional.id": "first"}).init_transactions(PATIENCE_S)
+
+    def create(user: str, count: int) -> list[int]:
+        ids = [f"{user}." * has_teams + uuid.uuid4().hex + "x" * 2_000 for _ in range(count)]
+        init = lambda it: wire.request(INIT_PRODUCER_ID, 1, 1, wire.string(it) + struct.pack(">i", 60_000))
+        with login(user).connect(shared.nodes[0].port) as connection:
+            connection.sock.sendall(b"".join(commit_frame(it, "t") if kind == "group" else init(it) for it in ids))
+            answers = [connection.receive()[1] for _ in ids]
+        return [struct.unpack_from(">h", it, -2 if kind == "group" else -12)[0] for it in answers]
+
+    def stays_refused() -> bool:
+        """For longer than between two counts."""
+        until = Deadline(2)
+        while set(create("ads", 50)) == {POLICY_VIOLATION}:
+            if until.expired():
+                return True
+        return False
+
+    wait_until("the limit", PATIENCE_S, stays_refused)
+
+    assert [final_code(lambda: create("pay", 1)[0], PATIENCE_S, MOVING) for _ in range(2)] == [0, 0]
+    assert (
+        sum(value for name, value in scrape(shared.nodes[0]).items() if name.startswith("chronik_state_bytes"))
+        < 7 * MIB
+    )
 
 
 def test_groups_that_exist_do_not_grow_beyond_the_limit(request: pytest.FixtureRequest):

@@ -242,6 +242,21 @@ pub fn own_principal(client: &mut Client) -> Option<(Vec<String>, bool)> {
     Some(([vec![name], groups].concat(), is_super_user))
 }
 
+/// Those for which the brokers would refuse an ACL, each with the reason. Apache Kafka and earlier versions name none.
+///
+/// # Errors
+/// Those of [`Client::call`].
+pub fn refused_principals(
+    client: &mut Client,
+    principals: Vec<String>,
+) -> ClientResult<BTreeMap<String, String>> {
+    let response = client.call(Target::Any, &asking(&Question::Principals(principals)))?;
+    let Some(Answer::Principals(refused)) = answer_in(&response) else {
+        return Ok(BTreeMap::new());
+    };
+    Ok(refused)
+}
+
 fn asking(question: &Question) -> DescribeConfigsRequest {
     DescribeConfigsRequest::default()
         .with_unknown_tagged_field(CONFIG_TAG, question.encode().into())

@@ -6,6 +6,8 @@ use chronik_client::{Client, ClientError, ClientResult, OrRefused};
 use chronik_client_core::calls::{self, ConfigResource};
 use chronik_model::ErrorCode;
 use chronik_model::config::{Team, Teams};
+use chronik_protocol::messages::DescribeClusterRequest;
+use chronik_status::{STATUS_TAG, TeamList};
 
 use crate::acls::Acl;
 
@@ -31,6 +33,23 @@ pub fn all(client: &mut Client) -> ClientResult<Teams> {
         }
     }
     Ok(teams)
+}
+
+/// What the teams use: all of them, or without Describe on the cluster those of the caller.
+///
+/// # Errors
+/// Those of [`Client::call`], and [`ClientError::Refused`] for a caller who has neither that permission nor a team.
+pub fn list(client: &mut Client) -> ClientResult<TeamList> {
+    let request = DescribeClusterRequest::default()
+        .with_unknown_tagged_field(STATUS_TAG, TeamList::QUESTION.into());
+    let answer = client.ask_any(&request)?;
+    if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() {
+        let what = "list the teams, which needs Describe on the cluster, or a team of your own";
+        return Err(ClientError::refused(what, answer.error_code, None));
+    }
+    let json = answer.unknown_tagged_fields.get(&STATUS_TAG);
+    let list = json.and_then(|it| serde_json::from_slice(it).ok());
+    list.ok_or_else(|| ClientError::cannot("list the teams", "only Chronik has them"))
 }
 
 /// What allows a team's users everything on the topics, groups and transactional ids with its prefix.

@@ -206,6 +206,9 @@ fn checked_plan(
         groups.extend(configs::groups_with_settings(client)?);
     }
     current.read_groups(client, groups)?;
+    if !wanted.teams.is_empty() && !wanted.topics.is_empty() {
+        current.read_defaults(client)?;
+    }
     let mut plan = plan::plan(&wanted, &current, args, mistakes)?;
     let mut passwords = Passwords::new();
     for name in plan.changes.iter().filter_map(Change::needs_password) {

@@ -84,6 +84,8 @@ impl ChangedKey {
         if let ConfigResource::Group(name) | ConfigResource::Subscription(name) = &mut self.resource
         {
             is_left_out |= cut(name);
+        } else if let ConfigResource::Quota(entity) = &mut self.resource {
+            cut(entity);
         }
         cut(&mut self.user);
         let is_short =

@@ -240,6 +240,10 @@ fn find(
             let configs = team.map_or(NO_CONFIGS, |it| &it.settings);
             Ok((ConfigTarget::Team(name.clone()), configs.clone()))
         }
+        ConfigResource::Quota(_) => {
+            let message = "quotas have a request of their own";
+            Err(RequestError::new(ErrorCode::InvalidRequest, message))
+        }
     }
 }
 

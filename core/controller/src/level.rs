@@ -42,6 +42,7 @@ impl std::fmt::Display for DormantSetting<'_> {
             ConfigResource::Group(group_id) => write!(f, "group {group_id}"),
             ConfigResource::Subscription(name) => write!(f, "subscription {name}"),
             ConfigResource::Team(name) => write!(f, "team {name}"),
+            ConfigResource::Quota(entity) => f.write_str(entity),
         }
     }
 }
@@ -179,7 +180,9 @@ fn check(context: &Context<'_>, setting: &DormantSetting<'_>) -> Result<(), Stri
             context.validator.group(&alone)
         }
         // No release has taken an unknown key for one.
-        ConfigResource::Subscription(_) | ConfigResource::Team(_) => Ok(()),
+        ConfigResource::Subscription(_) | ConfigResource::Team(_) | ConfigResource::Quota(_) => {
+            Ok(())
+        }
     }
 }
 

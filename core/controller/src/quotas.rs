@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use chronik_model::codec::{Decode, Encode, Input};
+use chronik_model::{Form, Principal, TopicId};
 use chronik_security::quotas::{Change, Entity, EntityType, Key, Quotas, Rate};
 
 use crate::codec::DecodeError;
 use crate::codec::metadata::{Reader, Writer};
+use crate::config_history::ChangedKey;
 use crate::controller::{Context, Outcome};
 use crate::image::MetadataImage;
 use crate::record::MetadataRecord;
-use crate::request::ControllerReply;
+use crate::request::{ConfigResource, ControllerReply};
 
 impl MetadataImage {
     /// The quotas of clients. The pointer stays the same until one of them changes.
@@ -20,13 +22,36 @@ impl MetadataImage {
     }
 }
 
-/// Records for the changes that change anything.
-pub(crate) fn alter(context: &Context<'_>, changes: &[Change]) -> Outcome {
+/// Records for the changes that change anything, and those of the history behind them.
+pub(crate) fn alter(context: &Context<'_>, changes: &[Change], user: Option<&str>) -> Outcome {
     let quotas = context.image.quotas();
     let is_news = |change: &&Change| quotas.get(&change.entity, change.key) != change.rate;
-    let news = changes.iter().filter(is_news).cloned();
+    let news = Vec::from_iter(changes.iter().filter(is_news).cloned());
+    let mut records = Vec::from_iter(news.iter().cloned().map(MetadataRecord::Quota));
+    let numbers = context
+        .image
+        .config_history()
+        .last_change()
+        .saturating_add(1)..=u64::MAX;
+    let has_history = (context.image.level()).covers(Form::Field("quota history").level());
+    let by_entity = news.chunk_by(|one, next| one.entity == next.entity);
+    for (of_entity, change) in by_entity.zip(numbers).filter(|_| has_history) {
+        records.extend(of_entity.iter().map(|it| {
+            let text = |rate: Option<Rate>| rate.map(|it| it.get().to_string());
+            let changed = ChangedKey {
+                change,
+                at_ms: context.now.wall_ms,
+                user: user.map_or_else(|| Principal::ANONYMOUS.to_string(), str::to_owned),
+                resource: ConfigResource::Quota(it.entity.to_string()),
+                topic_id: TopicId::ZERO,
+                key: it.key.name().to_owned(),
+                values: Some((text(quotas.get(&it.entity, it.key)), text(it.rate))),
+            };
+            MetadataRecord::ConfigChanged(changed.discreet())
+        }));
+    }
     Outcome {
-        records: news.map(MetadataRecord::Quota).collect(),
+        records,
         reply: ControllerReply::Partitions(vec![Ok(())]),
     }
 }
@@ -93,7 +118,7 @@ mod tests {
         let mut changes = Change::parse(&client, &asked).unwrap();
         changes
             .extend(Change::parse(&address, &[("connection_creation_rate", Some(3.0))]).unwrap());
-        let request = ControllerRequest::AlterQuotas(changes.clone());
+        let request = ControllerRequest::AlterQuotas(changes.clone(), Some("User:ann".to_owned()));
         assert_eq!(ControllerRequest::decode(&request.encode()), Ok(request));
 
         let records: Vec<_> = changes.into_iter().map(MetadataRecord::Quota).collect();

@@ -41,8 +41,9 @@ pub enum ControllerRequest {
     DeleteTopics(DeleteTopics),
     /// CreatePartitions.
     CreatePartitions(CreatePartitions),
-    /// AlterClientQuotas, with at most one change for each entity and key; the reply is `Partitions`, with one result.
-    AlterQuotas(Vec<chronik_security::quotas::Change>),
+    /// AlterClientQuotas, with at most one change for each entity and key, and from level 4 on with [`ChangeOrigin::user`]; the
+    /// reply is `Partitions`, with one result.
+    AlterQuotas(Vec<chronik_security::quotas::Change>, Option<String>),
     /// UpdateFeatures; the reply is `Partitions`, with one result.
     SetTransactionVersion(TransactionVersion),
     /// UpdateFeatures of `chronik.version`; the reply is `Partitions`, with one result.
@@ -271,6 +272,8 @@ pub enum ConfigResource {
     Subscription(String),
     /// A team by name.
     Team(String),
+    /// The entity of a quota, as `user=ann`. Only the history has it.
+    Quota(String),
 }
 
 /// One change of one key.

@@ -46,7 +46,8 @@ fields! { metadata:
         46 => Login(LoginRequest::Bootstrap(name, credentials, random)) as [name, credentials, random],
         47 => Login(LoginRequest::CreateToken(token)) as [token],
         48 => Login(LoginRequest::ChangeToken { fingerprint, by, expiry_ms }) as [fingerprint, by, expiry_ms],
-        53 => AlterQuotas(changes),
+        53 => AlterQuotas(changes, None) as [changes],
+        75 => AlterQuotas(changes, Some(user)) as [changes, user],
         57 => SetTransactionVersion(version),
         58 => RaiseLevel(request),
         62 => Table(topic_id, change) as [topic_id, change with OwnDialect],
@@ -84,6 +85,7 @@ fields! { metadata:
         3 => Group(group_id),
         4 => Subscription(name),
         5 => Team(name) uses Form::Field("team"),
+        6 => Quota(entity) uses Form::Field("quota history"),
     }
     struct ConfigChange { key, op, value }
     // Kafka's numbers.

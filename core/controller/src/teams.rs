@@ -97,8 +97,7 @@ pub(crate) fn check_change(
     check_failover(context, &topic.name, replicas, altered)
 }
 
-/// A topic that can spare no replica makes its nodes unsafe to stop, for all teams. So a team may have one only if its bounds
-/// say so, or if the cluster's defaults do no better.
+/// See [`Team::check_failover`].
 pub(crate) fn check_failover(
     context: &Context<'_>,
     topic: &TopicName,
@@ -108,19 +107,10 @@ pub(crate) fn check_failover(
     let Some(team) = context.image.teams.owner_of(topic.as_str()) else {
         return Ok(());
     };
-    let is_bounded = |key| team.section(Team::BOUNDS).any(|it| it.0 == key);
-    let least = min_isr(context, configs);
-    if replicas > least
-        || (is_bounded("replicas") && is_bounded(MIN_INSYNC_REPLICAS))
-        || context.image.brokers().count() < 3
-        || Factors::new(context.settings).of(topic) <= min_isr(context, &ConfigMap::new())
-    {
-        return Ok(());
-    }
-    Err(violation(format!(
-        "team {} allows no replicas={replicas} with {MIN_INSYNC_REPLICAS}={least}, because no node could be stopped: use more replicas than that, or give the team bounds for both",
-        team.name
-    )))
+    let own = (replicas, min_isr(context, configs));
+    let factor = Factors::new(context.settings).of(topic);
+    let defaults = (factor, min_isr(context, &ConfigMap::new()));
+    (team.check_failover(own, defaults, context.image.brokers().count())).map_err(violation)
 }
 
 /// Holds a partition that gets another number of replicas to the bounds of its team.

@@ -1,7 +1,7 @@
 //! Tells the audit log what a client has changed, by whichever request, and with or without an authorizer.
 //!
 //! A request is noted when it goes to the controller, a shard or the schema registry. Its answer says which of its changes
-//! were made. A client that hangs up meanwhile stays noted, as its change is still made.
+//! were made, or leaves that open. A client that hangs up meanwhile stays noted, as its change is still made.
 
 mod of_metadata;
 mod of_partitions;
@@ -11,28 +11,61 @@ use std::sync::Arc;
 
 use chronik_controller::{ControllerReply, ControllerRequest};
 use chronik_coordinator::GroupRequest;
-use chronik_messages::{Asker, Client, ClusterView, PartitionAnswer, ShardRequest, Ticket};
+use chronik_messages::{
+    Asker, Client, ClusterView, ConnectionId, PartitionAnswer, ShardRequest, Ticket,
+};
 use chronik_model::{Mono, Now, TopicId, TopicPartition};
 use chronik_protocol::own::registry::Call;
+use chronik_security::audit::AuditKind;
 
-use crate::{Connection, Environment, FrontendOutput};
+use crate::{Environment, FrontendOutput};
 
 /// A consumer that assigns its partitions itself commits at least this often while it reads.
 const COMMIT_GAP_MS: i64 = 60_000;
+/// So many of its commits have their entries at once.
+const FIRST_COMMITS: u8 = 5;
 
-/// The changes that were asked for, and are not answered yet.
+/// The changes that the audit log has yet to hear of.
 #[derive(Debug, Default)]
-pub(crate) struct Changes(BTreeMap<Ticket, (Arc<Client>, Asked)>);
-
-/// The group and the time of a connection's last commit without a membership, unless other requests for groups have followed.
-pub(crate) type LastCommit = Option<Box<(String, Mono)>>;
+pub(crate) struct Changes {
+    asked: BTreeMap<Ticket, (Arc<Client>, Asked)>,
+    commits: BTreeMap<ConnectionId, Commits>,
+}
 
 #[derive(Debug)]
 enum Asked {
-    Controller(Box<ControllerRequest>),
-    /// One for each result that the shard will give.
-    Shard(Vec<Change>),
+    /// With [`of_metadata::by_result`].
+    Controller(Box<ControllerRequest>, Vec<Vec<Change>>),
+    Shard {
+        /// One for each result that the shard will give.
+        changes: Vec<Change>,
+        /// The group, if they are a commit.
+        commit: Option<String>,
+        /// Any other node refuses them without trying.
+        is_leader: bool,
+    },
     Registry(Change),
+}
+
+/// A connection's commits for one group without a membership. A reset of offsets is the same request as the commit of a
+/// consumer that assigns its partitions itself, which would flood the log. So of offsets that keep rising, only the first
+/// ones and the last have entries.
+#[derive(Debug)]
+struct Commits {
+    client: Arc<Client>,
+    group: String,
+    /// A later commit begins anew.
+    until: Mono,
+    /// By the object of their entries.
+    partitions: BTreeMap<String, Progress>,
+}
+
+#[derive(Debug, Default)]
+struct Progress {
+    commits: u8,
+    offset: Option<i64>,
+    /// The last commit, if it has no entry yet.
+    unwritten: Option<Change>,
 }
 
 /// One entry of the audit log.
@@ -49,12 +82,16 @@ impl Changes {
     /// Takes note of a request to the controller.
     pub(crate) fn asked_controller(
         &mut self,
+        view: &ClusterView,
         ticket: Ticket,
         client: &Arc<Client>,
         request: &ControllerRequest,
     ) {
-        let asked = Asked::Controller(Box::new(request.clone()));
-        self.0.insert(ticket, (Arc::clone(client), asked));
+        // Mirrors and table writers keep their progress in the metadata.
+        let changes =
+            (!client.principal.is_of_node()).then(|| of_metadata::by_result(view, request));
+        let asked = Asked::Controller(Box::new(request.clone()), changes.unwrap_or_default());
+        self.asked.insert(ticket, (Arc::clone(client), asked));
     }
 
     /// Takes note of the requests to shards among these outputs of one request.
@@ -65,37 +102,59 @@ impl Changes {
     pub(crate) fn asked_shards(
         &mut self,
         now: Now,
-        view: &ClusterView,
-        connection: &mut Connection,
+        env: &Environment,
+        client: &Arc<Client>,
         outputs: &[FrontendOutput],
     ) {
         // Mirrors copy offsets all the time.
-        if connection.client.principal.is_of_node() {
+        if client.principal.is_of_node() {
             return;
         }
+        let view = &*env.view;
         for output in outputs {
-            let (asker, changes) = match output {
-                FrontendOutput::Shard(_, ShardRequest::Group { asker, request, .. })
-                    if !commits_again(now, &mut connection.last_commit, request) =>
-                {
-                    (asker, of_partitions::of_group(view, request))
+            let (ticket, partition, changes, commit) = match output {
+                FrontendOutput::Shard(
+                    _,
+                    ShardRequest::Group {
+                        asker: Asker::Request(ticket),
+                        partition,
+                        request,
+                        ..
+                    },
+                ) => {
+                    let commit = of_partitions::without_membership(request);
+                    // A tool first describes the group.
+                    if commit.is_none() && !matches!(**request, GroupRequest::FetchOffsets(_)) {
+                        self.end_commits(now, env, ticket.connection);
+                    }
+                    (
+                        ticket,
+                        partition,
+                        of_partitions::of_group(view, request),
+                        commit,
+                    )
                 }
                 FrontendOutput::Shard(
                     _,
                     ShardRequest::Partition {
-                        asker,
+                        asker: Asker::Request(ticket),
                         partition,
                         op,
                     },
-                ) => (
-                    asker,
-                    Vec::from_iter(of_partitions::of_op(view, *partition, op)),
-                ),
+                ) => {
+                    let change = of_partitions::of_op(view, *partition, op);
+                    (ticket, partition, Vec::from_iter(change), None)
+                }
                 _ => continue,
             };
-            if let (Asker::Request(ticket), false) = (asker, changes.is_empty()) {
-                let client = Arc::clone(&connection.client);
-                self.0.insert(*ticket, (client, Asked::Shard(changes)));
+            if !changes.is_empty() {
+                let topic = view.image.topic(partition.topic_id);
+                let asked = Asked::Shard {
+                    changes,
+                    commit: commit.map(|it| it.group_id.clone()),
+                    is_leader: topic.is_some_and(|it| view.leads(it, partition.partition)),
+                };
+                self.asked.insert(*ticket, (Arc::clone(client), asked));
             }
         }
     }
@@ -110,7 +169,7 @@ impl Changes {
         };
         let path = call.path.trim_end_matches('?');
         let change = Change::of(deed, format!("{} {path}", call.method));
-        (self.0).insert(ticket, (Arc::clone(client), Asked::Registry(change)));
+        (self.asked).insert(ticket, (Arc::clone(client), Asked::Registry(change)));
     }
 
     /// Makes an event for each change that the controller has made.
@@ -121,10 +180,18 @@ impl Changes {
         ticket: Ticket,
         reply: &ControllerReply,
     ) {
-        if let Some((client, Asked::Controller(request))) = self.0.remove(&ticket) {
-            let made = of_metadata::made(&env.view, &client, &request, reply);
-            tell(now, env, &client, made);
+        let Some((client, Asked::Controller(request, changes))) = self.asked.remove(&ticket) else {
+            return;
+        };
+        if matches!(reply, ControllerReply::NotController { .. }) {
+            return tell_unconfirmed(now, env, &client, changes.into_iter().flatten());
         }
+        tell(
+            now,
+            env,
+            &client,
+            of_metadata::made(&request, changes, reply),
+        );
     }
 
     /// The same for a shard or the schema registry.
@@ -135,20 +202,90 @@ impl Changes {
         ticket: Ticket,
         answer: &PartitionAnswer,
     ) {
-        let Some((client, asked)) = self.0.remove(&ticket) else {
+        let Some((client, asked)) = self.asked.remove(&ticket) else {
             return;
         };
-        let made = match (asked, answer) {
-            (Asked::Shard(changes), _) => of_partitions::made(changes, answer),
+        match (asked, answer) {
+            (
+                Asked::Shard {
+                    changes,
+                    commit,
+                    is_leader: true,
+                },
+                _,
+            ) if of_partitions::is_undecided(answer) => {
+                // A consumer tries again and again, with all its partitions.
+                let whole = commit.map(|group| vec![Change::of("offsets set", group)]);
+                tell_unconfirmed(now, env, &client, whole.unwrap_or(changes));
+            }
+            (
+                Asked::Shard {
+                    changes, commit, ..
+                },
+                _,
+            ) => {
+                let made = of_partitions::made(changes, answer);
+                match commit {
+                    Some(group) => {
+                        self.committed(now, env, (ticket.connection, client), group, made)
+                    }
+                    None => tell(now, env, &client, made),
+                }
+            }
+            (Asked::Registry(change), PartitionAnswer::Registry(told))
+                if told.answer.status >= 500 =>
+            {
+                tell_unconfirmed(now, env, &client, [change]);
+            }
             // It names a right only for a refusal, and if it has written something.
             (Asked::Registry(change), PartitionAnswer::Registry(told))
                 if told.right.is_some() && told.answer.status < 400 =>
             {
-                vec![change.to(String::from_utf8_lossy(&told.answer.body))]
+                let made = change.to(String::from_utf8_lossy(&told.answer.body));
+                tell(now, env, &client, [made]);
             }
-            (Asked::Registry(_) | Asked::Controller(_), _) => return,
-        };
-        tell(now, env, &client, made);
+            (Asked::Registry(_) | Asked::Controller(..), _) => {}
+        }
+    }
+
+    /// Writes the last commits of a connection.
+    pub(crate) fn end_commits(&mut self, now: Now, env: &Environment, id: ConnectionId) {
+        if let Some(ended) = self.commits.remove(&id) {
+            let last = ended.partitions.into_values().filter_map(|it| it.unwritten);
+            tell(now, env, &ended.client, last);
+        }
+    }
+
+    fn committed(
+        &mut self,
+        now: Now,
+        env: &Environment,
+        (id, client): (ConnectionId, Arc<Client>),
+        group: String,
+        made: Vec<Change>,
+    ) {
+        let goes_on = |it: &Commits| it.group == group && now.mono < it.until && !made.is_empty();
+        if !self.commits.get(&id).is_some_and(goes_on) {
+            self.end_commits(now, env, id);
+        }
+        let commits = self.commits.entry(id).or_insert_with(|| Commits {
+            client,
+            group,
+            until: now.mono,
+            partitions: BTreeMap::new(),
+        });
+        commits.until = now.mono.plus_ms(COMMIT_GAP_MS);
+        for change in made {
+            let own = commits.partitions.entry(change.object.clone()).or_default();
+            let offset = change.value.as_ref().and_then(|it| it.parse().ok());
+            own.commits = own.commits.saturating_add(1);
+            if std::mem::replace(&mut own.offset, offset) <= offset && own.commits > FIRST_COMMITS {
+                own.unwritten = Some(change);
+            } else {
+                let both = own.unwritten.take().into_iter().chain([change]);
+                tell(now, env, &commits.client, both);
+            }
+        }
     }
 }
 
@@ -167,27 +304,24 @@ impl Change {
     }
 }
 
-fn tell(now: Now, env: &Environment, client: &Client, made: Vec<Change>) {
+fn tell(now: Now, env: &Environment, client: &Client, made: impl IntoIterator<Item = Change>) {
     let context = env.context(now, client, None);
     for change in made {
         context.audit_change(change.deed, &change.object, change.value.as_deref());
     }
 }
 
-/// A reset of offsets is the same request as the commit of a consumer that assigns its partitions itself. But that consumer
-/// commits again and again, and a tool first describes the group.
-fn commits_again(now: Now, last: &mut LastCommit, request: &GroupRequest) -> bool {
-    let Some(commit) = of_partitions::without_membership(request) else {
-        last.take_if(|_| !matches!(request, GroupRequest::FetchOffsets(_)));
-        return false;
-    };
-    if let Some((group, at)) = last.as_deref_mut()
-        && *group == commit.group_id
-    {
-        return now.mono < std::mem::replace(at, now.mono).plus_ms(COMMIT_GAP_MS);
+fn tell_unconfirmed(
+    now: Now,
+    env: &Environment,
+    client: &Client,
+    asked: impl IntoIterator<Item = Change>,
+) {
+    let context = env.context(now, client, None);
+    for change in asked {
+        let describe = || (format!("{}: {}", change.deed, change.object), None);
+        context.audit(AuditKind::Unconfirmed, change.value.as_deref(), describe);
     }
-    *last = Some(Box::new((commit.group_id.clone(), now.mono)));
-    false
 }
 
 fn topic_name(view: &ClusterView, id: TopicId) -> String {

@@ -9,7 +9,6 @@ use chronik_model::{Mono, mutant};
 use chronik_telemetry::{Traffic, UserConnection};
 
 use super::api::share_group_heartbeat::Heartbeats;
-use super::changes::LastCommit;
 use super::fetch::share::Lent;
 use super::fetch::{FetchSlot, FollowerSession};
 use super::intake::{Admission, SMALL_REQUEST_BYTES};
@@ -65,7 +64,6 @@ pub(crate) struct Connection {
     pub(super) traffic: Arc<Traffic>,
     /// Set while it counts for a user.
     pub(super) counted: Option<UserConnection>,
-    pub(super) last_commit: LastCommit,
     pub(super) admission: Admission,
     /// Its last large request was slow to come.
     pub(super) sends_slowly: bool,
@@ -106,7 +104,6 @@ impl Connection {
             reporter: None,
             traffic: Arc::default(),
             counted: None,
-            last_commit: None,
             admission: Admission::Free,
             sends_slowly: false,
             inflow: Inflow::default(),

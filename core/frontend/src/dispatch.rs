@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use chronik_controller::ControllerRequest;
-use chronik_coordinator::GroupRequest;
+use chronik_coordinator::{GroupRequest, TxnRequest};
 use chronik_messages::{
     Asker, ConnectionId, LogLevel, LoggerChange, Permissions, QuorumInput, RegistryQuestion,
     ReplyPieces, Ticket,
@@ -318,6 +318,7 @@ impl Frontend {
                 self.start_group_then(id, partition, request, then, out);
             }
             Outcome::Transactions(requests, finish) => {
+                let requests = self.for_transactions(id, requests);
                 self.start_partitions(now, id, requests, finish, out);
             }
             Outcome::ShareState(requests, finish) => {
@@ -365,6 +366,19 @@ impl Frontend {
         requests.into_iter().map(with_rights).collect()
     }
 
+    /// Only a request that may create an id needs its client.
+    fn for_transactions(
+        &self,
+        id: ConnectionId,
+        requests: Vec<(TopicPartition, Box<TxnRequest>)>,
+    ) -> Vec<(TopicPartition, (Box<TxnRequest>, Permissions))> {
+        let own = || Permissions::of(&self.env.view, self.connections.client(id));
+        Vec::from_iter(requests.into_iter().map(|(partition, it)| {
+            let permissions = matches!(*it, TxnRequest::Init(_)).then(own);
+            (partition, (it, permissions.unwrap_or_default()))
+        }))
+    }
+
     /// Asks the controller for a request that is the barrier of its connection.
     pub(super) fn ask_controller(
         &mut self,
@@ -384,7 +398,7 @@ impl Frontend {
             );
         }
         let client = self.connections.client(ticket.connection);
-        self.changes.asked_controller(ticket, client, &request);
+        (self.changes).asked_controller(&self.env.view, ticket, client, &request);
         let asker = Asker::Request(ticket);
         let ask = QuorumInput::Request { asker, request };
         out.push(FrontendOutput::Quorum(ask));

@@ -323,6 +323,7 @@ impl Frontend {
             return;
         };
         self.logins.leave(&mut connection);
+        self.changes.end_commits(now, &self.env, id);
         self.forwarding.leave(id, out);
         self.throttles.leave(&connection);
         if connection.lent.is_some() {

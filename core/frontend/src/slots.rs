@@ -111,12 +111,13 @@ impl AskPartition for Box<chronik_share::state::StateRequest> {
     }
 }
 
-impl AskPartition for Box<TxnRequest> {
+impl AskPartition for (Box<TxnRequest>, Permissions) {
     fn request(self, ticket: Ticket, partition: TopicPartition) -> ShardRequest {
         ShardRequest::Transaction {
             asker: Asker::Request(ticket),
             partition,
-            request: self,
+            request: self.0,
+            permissions: self.1,
         }
     }
 }
@@ -298,9 +299,8 @@ impl Frontend {
     ) {
         let first = out.len();
         self.ask_partitions(ticket, asks, out);
-        let connection = self.connections.of_request(ticket.connection);
-        let asked = out.split_at(first).1;
-        (self.changes).asked_shards(now, &self.env.view, connection, asked);
+        let client = self.connections.client(ticket.connection);
+        (self.changes).asked_shards(now, &self.env, client, out.split_at(first).1);
     }
 
     fn ask_partitions(
@@ -325,6 +325,7 @@ impl Frontend {
     ) {
         (self.changes).partition_answered(now, &self.env, ticket, &answer);
         let Some(Slot::Partitions(slot)) = self.connections.slot(ticket) else {
+            self.changes.end_commits(now, &self.env, ticket.connection);
             assert!(
                 self.connections.get(ticket.connection).is_none(),
                 "{ticket:?} does not wait for a partition"

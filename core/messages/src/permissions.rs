@@ -30,6 +30,13 @@ impl Permissions {
         client.map_or_else(Self::default, |client| Self::of(view, client))
     }
 
+    /// The client's name, if there is an authorizer.
+    pub fn user(&self) -> Option<&str> {
+        self.0
+            .as_deref()
+            .map(|(_, _, client)| &*client.principal.name)
+    }
+
     /// Whether the client may do this.
     pub fn has(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.0.as_deref().is_none_or(|(authorizer, acls, client)| {

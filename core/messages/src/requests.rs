@@ -278,6 +278,8 @@ pub enum ShardRequest {
         asker: Asker,
         partition: TopicPartition,
         request: Box<TxnRequest>,
+        /// Of the client, if the request may create an id.
+        permissions: Permissions,
     },
     /// Ask the state coordinator of a partition of `__share_group_state`.
     ShareState(Asker, TopicPartition, Box<StateRequest>),

@@ -17,6 +17,8 @@ pub const PARTITIONS_SHARE: usize = 4;
 const OWN_SHARE: usize = 16;
 /// The largest kind leaves one part in so many of the limit free. So a kind that leaks is refused before the others.
 const SPARE_SHARE: usize = 4;
+/// A user or a team may add one part in so many of the margin beyond a limit.
+const PAYER_SHARE: usize = 8;
 /// Groups that exist may add offsets until these are one part in so many beyond their limit.
 const LATE_OFFSETS_SHARE: usize = 64;
 /// Owners that are tracked for each kind. Small ones are dropped.
@@ -63,6 +65,10 @@ pub struct Usage {
     pub limit_bytes: Option<usize>,
     /// Set if only this owner is refused at the limit.
     pub refused_owner: Option<String>,
+    /// What each [`Full::payer`] may add beyond the limit.
+    payer_bytes: usize,
+    /// See [`Full::forgives`].
+    forgives: bool,
     /// Bytes by topic, address or [`pattern_of`] the id.
     owners: Largest,
     /// The same bytes by [`Prefixes::of`] these owners.
@@ -84,8 +90,13 @@ struct Prefixes(Arc<[String]>);
 pub struct Full {
     /// The kind.
     pub kind: StateKind,
+    /// Little of the margin is used, so payers begin anew with this count. What they have added may be gone again.
+    pub forgives: bool,
     /// See [`Usage::refused_owner`].
     owner: Option<String>,
+    /// Whether one prefix has half of the kind. Ids that begin with a number, such as UUIDs, have none.
+    has_majority: bool,
+    payer_bytes: usize,
     prefixes: Prefixes,
 }
 
@@ -101,6 +112,23 @@ impl Full {
     #[must_use]
     pub fn refuses_id(&self, id: &str) -> bool {
         self.refuses(&self.prefixes.pattern_of(id))
+    }
+
+    /// Who is charged with what is added to an id beyond the limit: its team, or else the user who asks.
+    #[must_use]
+    pub fn payer<'a>(&'a self, id: &str, user: Option<&'a str>) -> Option<&'a str> {
+        let payer = self.prefixes.of_team(id).or(user);
+        payer.filter(|_| self.kind != StateKind::Offsets || self.owner.as_deref() == Some("*"))
+    }
+
+    /// [`Self::refuses_id`] for a payer that has added so much. Stored ids do not tell who has made them, but the user with the
+    /// most shows by going on.
+    #[must_use]
+    pub fn refuses_payer(&self, id: &str, added_bytes: usize) -> bool {
+        let is_named = self.owner.is_some() && self.refuses_id(id);
+        let has_paid = added_bytes >= self.payer_bytes;
+        (is_named && self.has_majority)
+            || (has_paid && (is_named || self.kind != StateKind::Offsets))
     }
 }
 
@@ -243,8 +271,15 @@ impl StateUsage {
         ];
         for kinds in together {
             let owner = self.sole_refused(kinds, own_share);
+            let of_kinds = self.iter().filter(|it| kinds.contains(&it.0));
+            let excess =
+                of_kinds.map(|(_, it)| it.bytes.saturating_sub(it.limit_bytes.unwrap_or(0)));
+            let excess: usize = excess.sum();
+            let has_margin = excess < own_share || owner.is_some();
             for kind in kinds {
                 self.of(*kind).refused_owner.clone_from(&owner);
+                self.of(*kind).payer_bytes = usize::from(has_margin) * (own_share / PAYER_SHARE);
+                self.of(*kind).forgives = excess < own_share / 4;
             }
         }
     }
@@ -298,15 +333,18 @@ impl StateUsage {
     pub fn full(&self) -> Vec<Full> {
         let full = self.iter().filter_map(|(kind, it)| {
             let (mut limit, mut owner) = (it.limit_bytes?, it.refused_owner.clone());
+            let most = it.by_prefix.first(it.bytes);
+            let most = most.filter(|most| most.1 >= it.bytes / 2);
             if kind == StateKind::Offsets {
-                let most = it.by_prefix.first(it.bytes);
-                let most = most.filter(|most| most.1 >= it.bytes / 2);
                 owner = Some(owner.or_else(|| Some([most?.0, "*"].concat()))?);
                 limit += limit / LATE_OFFSETS_SHARE;
             }
             (it.bytes >= limit).then(|| Full {
                 kind,
+                forgives: it.forgives,
                 owner,
+                has_majority: most.is_some_and(|it| !it.0.is_empty()),
+                payer_bytes: it.payer_bytes,
                 prefixes: it.prefixes.clone(),
             })
         });

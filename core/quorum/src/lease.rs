@@ -200,7 +200,7 @@ impl Quorum {
             let number = self.next_ticket;
             lease.state = State::Asked { number, term };
             // It changes nothing, and is answered after a commit all the same (rule Q1).
-            let request = ControllerRequest::AlterQuotas(Vec::new());
+            let request = ControllerRequest::AlterQuotas(Vec::new(), None);
             self.ask(now, Asker::Nobody, request, out);
         }
     }

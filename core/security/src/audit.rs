@@ -41,6 +41,8 @@ pub enum AuditKind {
     Allowed,
     /// A change was made. The words say which, such as "quota set".
     Changed(&'static str),
+    /// A change was asked for, and its answer leaves open whether it was made.
+    Unconfirmed,
     /// A user has read a topic or written to it for the first time. The words say which.
     First(&'static str),
     /// A client has logged in.
@@ -74,7 +76,7 @@ impl Bursts {
     pub fn admit(&mut self, event: &AuditEvent) -> bool {
         let kept = match event.kind {
             AuditKind::Refused | AuditKind::LoginFailed => &mut self.refusals,
-            AuditKind::Allowed | AuditKind::LoggedIn => &mut self.allowed,
+            AuditKind::Allowed | AuditKind::Unconfirmed | AuditKind::LoggedIn => &mut self.allowed,
             AuditKind::Changed(_) | AuditKind::First(_) => return true,
         };
         if let Some(repeats) = kept.get_mut(event) {

@@ -23,9 +23,9 @@ pub enum Groups {
 }
 
 impl Groups {
-    /// These groups, unless they are too many.
+    /// These groups, unless they are too many. Names are not trimmed: whoever may create a group `ops ` is not in `ops`.
     pub fn of<'a>(names: impl IntoIterator<Item = &'a str>) -> Self {
-        let mut names = Vec::from_iter(names.into_iter().take(MAX_GROUPS + 1).map(str::trim));
+        let mut names = Vec::from_iter(names.into_iter().take(MAX_GROUPS + 1));
         if names.len() > MAX_GROUPS || names.iter().map(|it| it.len()).sum::<usize>() > MAX_BYTES {
             return Self::Unknown;
         }

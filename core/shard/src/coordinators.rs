@@ -30,7 +30,7 @@ use std::sync::Arc;
 use chronik_controller::MetadataDelta;
 use chronik_coordinator::{Coordinator, GroupCoordinator, TransactionCoordinator, Waiter};
 use chronik_messages::{Asker, ClusterView, PartitionAnswer, Permissions};
-use chronik_model::usage::Full;
+use chronik_model::usage::{Full, StateKind};
 use chronik_model::{ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicPartition};
 use chronik_share::state::StateCoordinator;
 use chronik_storage::LogSlot;
@@ -158,6 +158,8 @@ struct Host<C: Kind> {
     started: u64,
     /// The kinds of state that are at their limits on this node.
     full: Vec<Full>,
+    /// What each [`Full::payer`] has added since, times the shards of the node.
+    paid_bytes: BTreeMap<(StateKind, String), usize>,
     shared: C::Shared,
 }
 
@@ -205,6 +207,7 @@ impl<C: Kind> Default for Host<C> {
             next_waiter: 0,
             started: 0,
             full: Vec::new(),
+            paid_bytes: BTreeMap::new(),
             shared: C::Shared::default(),
         }
     }

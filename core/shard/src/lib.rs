@@ -90,6 +90,7 @@ use share_sessions::ShareSessions;
 use shares::Shares;
 use state_calls::StateCalls;
 use stopwatch::Stopwatch;
+use teams::Waiting;
 use tiering::Tiering;
 use transactions::TxnTraffic;
 pub use usage::{PRODUCER_RETRY_TIME, UsageCursor};
@@ -196,6 +197,7 @@ pub struct Shard {
     tiering: Tiering,
     share_sessions: ShareSessions,
     shares: Shares,
+    waiting: Waiting,
 }
 
 impl Shard {
@@ -252,6 +254,7 @@ impl Shard {
             tiering: Tiering::default(),
             share_sessions: ShareSessions::default(),
             shares: Shares::default(),
+            waiting: Waiting::default(),
         }
     }
 
@@ -265,12 +268,7 @@ impl Shard {
         }
         match input {
             ShardInput::Lease(until) => self.take_lease(now, until, out),
-            ShardInput::Requests(requests) => {
-                self.replicas.begin_requests();
-                for request in requests {
-                    self.request(now, request, out);
-                }
-            }
+            ShardInput::Requests(requests) => self.take_requests(now, requests, out),
             ShardInput::EndTurn => self.replicas.store.end_turn(),
             ShardInput::Writing(frame) => self.replicas.show_writing(frame),
             ShardInput::Committed(frame) => self.committed(now, &frame, out),
@@ -461,9 +459,10 @@ impl Shard {
                 asker,
                 partition,
                 request,
-            } => self
-                .coordinate(out)
-                .ask_transaction(now, asker, partition, request),
+                permissions,
+            } => {
+                (self.coordinate(out)).ask_transaction(now, asker, partition, request, permissions)
+            }
             ShardRequest::ShareState(asker, partition, request) => self
                 .coordinate(out)
                 .ask_share_state(now, asker, partition, request),
@@ -548,6 +547,7 @@ impl Shard {
 
     fn flush(&mut self, out: &mut ShardOutputs) {
         self.flushing = true;
+        self.waiting = Waiting::default();
         self.following.is_stopping = true;
         self.stop_transactions(out);
         self.maintenance.stop_cleanup();

@@ -124,6 +124,7 @@ impl Shard {
                         asker,
                         partition,
                         request,
+                        permissions: chronik_messages::Permissions::default(),
                     };
                     self.request(now, request, out);
                 }

@@ -21,8 +21,12 @@ pub const NODE_TAG: i32 = 10_020;
 pub enum Question {
     /// When changes of its keys count.
     Counts,
-    /// The changes of all resources. The request need not name any.
+    /// The changes of all resources but teams and quotas, which 0.4.0 can not read. The request need not name any.
     History,
+    /// The same with these. The answer is that to [`Self::History`].
+    WholeHistory,
+    /// For which of these principals an ACL would be refused. The request need not name a resource.
+    Principals(Vec<String>),
     /// What these overrides would do. `None` removes one.
     DryRun(BTreeMap<String, Option<String>>),
     /// Which promises the settings take away: all of them now, or those of a change. The request need not name a resource.
@@ -72,6 +76,8 @@ pub enum Answer {
     Counts(BTreeMap<String, String>),
     /// Oldest first.
     History(Vec<Change>),
+    /// Those that would be refused, each with the reason.
+    Principals(BTreeMap<String, String>),
     /// What one broker says.
     DryRun(DryRun),
     /// Brokers can have other defaults, so this says whose view it is.
@@ -126,6 +132,8 @@ pub enum Resource {
     Subscription(String),
     /// A team.
     Team(String),
+    /// The entity of a quota, as `user=ann`.
+    Quota(String),
 }
 
 /// What a change would do, as one broker sees it.

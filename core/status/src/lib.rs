@@ -56,7 +56,7 @@ pub use status::{
 };
 pub use survey::{Note, Survey, Want};
 pub use tables::{MOST_TABLE_CHANGES, MOST_TABLE_OFFSETS, MOST_TABLES, TableStatus, TableTrouble};
-pub use teams::{TeamNote, TeamShare, TeamShares, TeamStatus, TeamTally, TeamUse};
+pub use teams::{TeamList, TeamNote, TeamShare, TeamShares, TeamStatus, TeamTally, TeamUse};
 pub use versions::Build;
 
 /// The tagged field of DescribeCluster that asks for the status, and that holds its JSON in the answer.

@@ -16,6 +16,18 @@ const CHECK: &str = "teams";
 const NOTE_MARK: u8 = b'T';
 /// How long [`TeamTally::allowances`] waits for all nodes to count by the same metadata.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// Between two counts, all shards together take one part in so many of a limit of bytes.
+const BURST_SHARE: u64 = 32;
+
+/// What `team list` gets.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TeamList {
+    /// Without Describe on the cluster, only those of the caller.
+    pub teams: Vec<TeamStatus>,
+    /// A node has not answered.
+    pub is_partial: bool,
+}
 
 /// One team in the status.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -74,8 +86,13 @@ pub struct TeamNote {
 #[derive(Debug, Default)]
 pub struct TeamTally {
     notes: BTreeMap<Node, TeamNote>,
-    /// When allowances were last given.
+    /// When exact allowances were last given.
     given_at: Option<Mono>,
+}
+
+impl TeamList {
+    /// The value of [`STATUS_TAG`](crate::STATUS_TAG) that asks for it.
+    pub const QUESTION: &[u8] = b"teams";
 }
 
 impl TeamStatus {
@@ -181,23 +198,25 @@ impl TeamTally {
         note.map(|it| it.shares.clone()).unwrap_or_default()
     }
 
-    /// What is left of the limits, by the notes of the nodes that are live. `None` for a while if these have counted by
-    /// different metadata: a partition whose leader has changed could count twice.
+    /// What is left of the limits for each of the cluster's `shards`, by the notes of the nodes that are live, and whether that
+    /// is exact. It is not for a while if these have counted by different metadata: a partition whose leader has changed could
+    /// count twice.
     pub fn allowances(
         &mut self,
         now: Mono,
         teams: &Teams,
+        shards: u64,
         is_live: impl Fn(Node) -> bool,
-    ) -> Option<Allowances> {
+    ) -> (Allowances, bool) {
         let live = self.notes.iter().filter(|it| is_live(*it.0));
         let notes = Vec::from_iter(live.map(|it| it.1));
         let is_settled = notes
             .array_windows()
             .all(|[one, next]| one.offset == next.offset);
-        if !is_settled && self.given_at.is_some_and(|at| now < at + PATIENCE) {
-            return None;
+        let is_exact = is_settled || self.given_at.is_none_or(|at| now >= at + PATIENCE);
+        if is_exact {
+            self.given_at = Some(now);
         }
-        self.given_at = Some(now);
         let allowance = |team: &Team| {
             let left = |limit, part: fn(&TeamShare) -> u64| {
                 let shares = notes.iter().filter_map(|it| it.shares.get(&team.name));
@@ -209,15 +228,18 @@ impl TeamTally {
             };
             let bytes = left(TeamLimit::Bytes, |it| it.bytes);
             let groups = left(TeamLimit::Groups, |it| it.groups);
+            let limit = team.limit(TeamLimit::Bytes);
             let allowance = Allowance {
                 bytes: bytes.unwrap_or(u64::MAX),
+                burst_bytes: limit.unwrap_or(u64::MAX) / BURST_SHARE / shards + 1,
                 groups: groups.unwrap_or(u64::MAX),
             };
             bytes
                 .or(groups)
                 .map(|_| (team.prefix().to_owned(), allowance))
         };
-        Some(Allowances(teams.iter().filter_map(allowance).into_btree()))
+        let all = teams.iter().filter_map(allowance);
+        (Allowances(all.into_btree()), is_exact)
     }
 }
 
@@ -267,8 +289,9 @@ mod tests {
             let shares = [("ads".to_owned(), share)].into();
             let note = TeamNote { offset, shares }.to_bytes();
             tally.hear(node, TeamNote::from_bytes(&note).unwrap());
-            let given = tally.allowances(Mono(0).plus_ms(ms), &teams, |it| it != fenced);
-            assert_eq!(given.map(|it| it.0["ads."].bytes), expected, "at {ms}");
+            let (given, is_exact) =
+                tally.allowances(Mono(0).plus_ms(ms), &teams, 1, |it| it != fenced);
+            assert_eq!(is_exact.then(|| given.0["ads."].bytes), expected, "at {ms}");
         };
         check(0, (1, 7, 60), 0, Some(40));
         check(200, (2, 8, 60), 0, None);

@@ -64,6 +64,7 @@ fn line(event: &AuditEvent, repeats: Option<u64>) {
         AuditKind::Refused => "refused",
         AuditKind::Allowed => "allowed",
         AuditKind::Changed(deed) | AuditKind::First(deed) => deed,
+        AuditKind::Unconfirmed => "outcome unknown",
         AuditKind::LoggedIn => "logged in",
         AuditKind::LoginFailed => "login failed",
     };

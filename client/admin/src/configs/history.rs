@@ -19,7 +19,7 @@ described! {
         pub time: String,
         /// Who asked.
         pub user: String,
-        /// The topic, broker, group, subscription or team.
+        /// The topic, broker, group, subscription, team or quota.
         pub resource: String,
         /// The key.
         pub key: String,
@@ -41,7 +41,7 @@ pub fn history(
     let mut entries = Vec::new();
     for change in fetch(client)? {
         let resource = resource_of(&change.resource)?;
-        if wanted.is_some_and(|wanted| *wanted != resource) {
+        if wanted.is_some_and(|wanted| Ok(wanted) != resource.as_ref()) {
             continue;
         }
         let hidden = || Some(HIDDEN.to_owned());
@@ -50,7 +50,7 @@ pub fn history(
             change: change.change,
             time: calendar::format(change.at_ms),
             user: change.user,
-            resource: title(&resource),
+            resource: resource.map_or_else(|quota| quota, |it| title(&it)),
             key: change.key,
             old,
             new,
@@ -89,24 +89,34 @@ pub fn reversal(client: &mut Client, number: u64, force: bool) -> ClientResult<A
             ". Set the old value with: config set",
         )),
     });
+    let of_quota = |it| {
+        refused(
+            format!("it has changed the {it}"),
+            ". Set the old value with: quota set",
+        )
+    };
     Ok(Alteration {
-        resource: resource_of(&first.resource)?,
+        resource: resource_of(&first.resource)?.map_err(of_quota)?,
         values: values.collect::<Result<_, _>>()?,
         reverts: (!force).then_some(number),
     })
 }
 
 fn fetch(client: &mut Client) -> ClientResult<Vec<Change>> {
-    let response = client.call(Target::Controller, &asking(&Question::History))?;
-    let Some(Answer::History(changes)) = answer_in(&response) else {
-        let error = ClientError::cannot(READ, "these brokers keep none");
-        return Err(error.advising(". It takes Chronik in this version or a later one"));
-    };
-    Ok(changes)
+    for question in [Question::WholeHistory, Question::History] {
+        let response = client.call(Target::Controller, &asking(&question))?;
+        if let Some(Answer::History(changes)) = answer_in(&response) {
+            return Ok(changes);
+        }
+    }
+    let error = ClientError::cannot(READ, "these brokers keep none");
+    Err(error.advising(". It takes Chronik in this version or a later one"))
 }
 
-fn resource_of(resource: &Resource) -> ClientResult<ConfigResource> {
-    Ok(match resource {
+/// A quota is no resource of the requests for configs. Its title is the inner error.
+fn resource_of(resource: &Resource) -> ClientResult<Result<ConfigResource, String>> {
+    Ok(Ok(match resource {
+        Resource::Quota(entity) => return Ok(Err(format!("quota of {entity}"))),
         Resource::Topic(name) => ConfigResource::Topic(
             TopicName::new(name).map_err(|error| ClientError::cannot(READ, error))?,
         ),
@@ -115,7 +125,7 @@ fn resource_of(resource: &Resource) -> ClientResult<ConfigResource> {
         Resource::Group(group_id) => ConfigResource::Group(group_id.clone()),
         Resource::Subscription(name) => ConfigResource::Subscription(name.clone()),
         Resource::Team(name) => ConfigResource::Team(name.clone()),
-    })
+    }))
 }
 
 const READ: &str = "read the history of configuration";

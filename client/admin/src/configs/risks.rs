@@ -86,9 +86,11 @@ pub fn warnings_of_each(
     let drafts = Vec::from_iter(drafts);
     let node = drafts.iter().flatten().find_map(|it| match it.resource {
         Resource::Broker(node) => node.map(NodeId),
-        Resource::Topic(_) | Resource::Group(_) | Resource::Subscription(_) | Resource::Team(_) => {
-            None
-        }
+        Resource::Topic(_)
+        | Resource::Group(_)
+        | Resource::Subscription(_)
+        | Resource::Team(_)
+        | Resource::Quota(_) => None,
     });
     let asked = drafts.iter().filter(|it| it.is_some()).cloned();
     let mut told = ask(client, node, asked.collect()).into_iter();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use chronik_admin::acls::{self, Acl};
-use chronik_admin::configs::{Alteration, ConfigResource, Forecast};
+use chronik_admin::configs::{Alteration, ConfigResource, Forecast, refused_principals};
 use chronik_admin::guard::Losses;
 use chronik_admin::quotas::{self, Entity};
 use chronik_admin::topics::{self, NewTopic};
@@ -12,7 +12,7 @@ use chronik_admin::words::Word;
 use chronik_admin::{AT_ONCE, Results};
 use chronik_client::calls::QuotaEdits;
 use chronik_client::{Client, ClientResult};
-use chronik_model::{ErrorCode, TopicName};
+use chronik_model::{IntoBTree, TopicName};
 
 use super::change::{Change, Passwords, alteration, of_group, of_team};
 use super::current::Current;
@@ -107,19 +107,40 @@ impl<'a> Batch<'a> {
         current: &Current,
         mistakes: &mut Mistakes,
     ) -> ClientResult<()> {
+        self.validate_principals(client, wanted, mistakes)?;
         let mut open = Vec::from_iter(self.changes.iter().copied().cloned());
         // A broker names one mistake of a topic, so it is asked again without that.
         while !open.is_empty() {
             let results = Batch::of(&open).send(client, true)?;
             for (change, result) in std::mem::take(&mut open).into_iter().zip(results) {
-                let new_team = change
-                    .topic()
-                    .and_then(|it| teams::changing(wanted, current, it));
                 if let Err(error) = result
-                    && (new_team.is_none() || error.code() != Some(ErrorCode::PolicyViolation))
+                    && !(change.topic())
+                        .is_some_and(|it| teams::has_judged(wanted, current, it, &error))
                 {
                     open.extend(change.explain(client, error, wanted, mistakes)?);
                 }
+            }
+        }
+        Ok(())
+    }
+
+    fn validate_principals(
+        &self,
+        client: &mut Client,
+        wanted: &Wanted,
+        mistakes: &mut Mistakes,
+    ) -> ClientResult<()> {
+        let new = self.new_acls.iter().copied().flatten();
+        let acls: BTreeMap<_, _> = new.map(|it| (it.principal.clone(), it)).into_btree();
+        if acls.is_empty() {
+            return Ok(());
+        }
+        for (principal, why) in refused_principals(client, acls.keys().cloned().collect())? {
+            let mut teams = wanted.teams.values();
+            let team = teams.find(|it| it.team.users().any(|user| user == principal));
+            let listed = acls.get(&principal).and_then(|it| wanted.acls.get(*it));
+            if let Some(at) = listed.or_else(|| team.map(|it| &it.at)) {
+                mistakes.add(&at.error(format_args!("{principal}: {why}")));
             }
         }
         Ok(())

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chronik_admin::acls::{self, Acl, Caller, Selection};
 use chronik_admin::quotas::{self, Entity};
 use chronik_admin::words::Word;
-use chronik_admin::{AT_ONCE, own_topics, teams, users};
+use chronik_admin::{AT_ONCE, configs, own_topics, teams, users};
 use chronik_client::calls::{self, ConfigResource, ConfigValues};
 use chronik_client::{BrokerError, Client, ClientResult, OrRefused};
 use chronik_model::config::Teams;
@@ -25,6 +25,10 @@ pub(super) struct Current {
     /// The settings of those that have any of their own.
     pub(super) groups: BTreeMap<String, BTreeMap<String, String>>,
     pub(super) teams: Teams,
+    /// What is set for a broker, if topics are to be held to teams.
+    pub(super) defaults: BTreeMap<String, String>,
+    /// How many are registered, in that case.
+    pub(super) brokers: usize,
     pub(super) lacks_authorizer: bool,
     /// The user of SCRAM who runs the command.
     pub(super) own_user: Option<String>,
@@ -94,6 +98,24 @@ impl Current {
         match teams::all(client) {
             Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {}
             all => self.teams = all?,
+        }
+        Ok(())
+    }
+
+    /// Adds what new topics inherit.
+    ///
+    /// # Errors
+    /// As [`Self::read`].
+    pub(super) fn read_defaults(&mut self, client: &mut Client) -> ClientResult<()> {
+        let brokers = client.ask_any(&calls::describe_cluster())?;
+        self.brokers = brokers.or_refused("list the brokers")?.len();
+        if let Some(node) = client.nodes()?.first() {
+            // The values that a cluster chooses by its size pass for defaults.
+            let is_chosen =
+                |key: &str| matches!(key, "default.replication.factor" | "min.insync.replicas");
+            let mut set = configs::of_broker(client, *node)?;
+            set.retain(|it| it.is_changed() || is_chosen(it.key.as_str()));
+            (self.defaults).extend(set.into_iter().filter_map(|it| Some((it.key, it.value?))));
         }
         Ok(())
     }

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use chronik_client::calls::ConfigEdits;
-use chronik_client::{ClientResult, parse_rate};
-use chronik_model::config::{Team, TeamLimit, Teams};
-use chronik_model::{IntoBTree, TopicName};
+use chronik_client::{ClientError, ClientResult, parse_rate};
+use chronik_model::config::{Layers, Team, TeamLimit, Teams, topic_value};
+use chronik_model::{ErrorCode, IntoBTree, TopicName};
 use serde_json::{Value, json};
 
 use super::change::Change;
@@ -116,19 +116,32 @@ pub(super) fn plan(
     teams
 }
 
-/// The team of a topic, if the files change it. Brokers would validate the topic against the team that they have now.
-pub(super) fn changing<'a>(
+/// The team of the files whose limits hold for a topic, and its prefix at that time.
+fn team_of<'a>(
     wanted: &'a Wanted,
-    current: &Current,
+    current: &'a Current,
     topic: &TopicName,
-) -> Option<&'a Team> {
-    let mut teams = wanted.teams.values().map(|it| &it.team);
-    let team =
-        teams.find(|it| !it.prefix().is_empty() && Team::covers(it.prefix(), topic.as_str()))?;
-    (current.teams.get(&team.name) != Some(team)).then_some(team)
+) -> Option<(&'a Team, &'a str)> {
+    if let Some(old) = current.teams.owner_of(topic.as_str()) {
+        return Some((&wanted.teams.get(&old.name)?.team, old.prefix()));
+    }
+    let mut teams = wanted.teams.values().map(|it| (&it.team, it.team.prefix()));
+    teams.find(|(_, prefix)| !prefix.is_empty() && Team::covers(prefix, topic.as_str()))
 }
 
-/// Holds the changes of topics to the teams that are [`changing`], as far as the files tell their values.
+/// Whether [`check_topics`] has decided what the brokers refuse here. They go by the team that they have now.
+pub(super) fn has_judged(
+    wanted: &Wanted,
+    current: &Current,
+    topic: &TopicName,
+    refusal: &ClientError,
+) -> bool {
+    let team = team_of(wanted, current, topic)
+        .filter(|_| refusal.code() == Some(ErrorCode::PolicyViolation));
+    team.is_some_and(|(it, _)| refusal.to_string().contains(&format!("team {} ", it.name)))
+}
+
+/// Holds the changes of topics to the teams of the files, as the brokers will.
 pub(super) fn check_topics(
     wanted: &Wanted,
     current: &Current,
@@ -137,36 +150,73 @@ pub(super) fn check_topics(
 ) {
     let mut used = BTreeMap::new();
     for change in changes {
-        let Some((name, team)) =
-            (change.topic()).and_then(|it| Some((it, changing(wanted, current, it)?)))
+        let Some((name, (team, prefix))) =
+            (change.topic()).and_then(|it| Some((it, team_of(wanted, current, it)?)))
         else {
             continue;
         };
-        let (mut values, mut more) = (BTreeMap::new(), 0);
-        if let Change::CreateTopic(_, new) = change {
-            values.extend(new.config.iter().map(|it| (&*it.key, it.value.clone())));
-            values.extend(new.replicas.map(|it| ("replicas", it.to_string())));
-            values.extend(new.partitions.map(|it| ("partitions", it.to_string())));
-            more = change.partitions().into();
-        } else if let Change::AddPartitions(_, total) = change {
-            values.insert("partitions", total.to_string());
-            more = u64::from(change.partitions()) - current.topics[name].partitions as u64;
-        } else if let Change::Configure(_, edits) = change {
-            values.extend(edits.iter().filter_map(|it| Some((&*it.0, it.1.clone()?))));
-        }
-        let used = used.entry(&team.name).or_insert_with(|| {
-            let own = current
-                .topics
-                .iter()
-                .filter(|it| Team::covers(team.prefix(), it.0.as_str()));
+        let used = used.entry(prefix).or_insert_with(|| {
+            let own = (current.topics.iter()).filter(|it| Team::covers(prefix, it.0.as_str()));
             own.map(|it| it.1.partitions as u64).sum::<u64>()
         });
-        let checked = team.check_partitions(*used, more);
-        let checked =
-            checked.and_then(|()| team.check_bounds(name.as_str(), |key| values.get(key).cloned()));
+        let checked = check_topic(team, current, change, *used);
         let checked = checked.map_err(|why| wanted.topics[name].at.error(why));
-        *used += mistakes.note(checked).map_or(0, |()| more);
+        *used += mistakes.note(checked).unwrap_or(0);
     }
+}
+
+/// Returns the partitions that the change adds to those that are `used`.
+fn check_topic(team: &Team, current: &Current, change: &Change, used: u64) -> Result<u64, String> {
+    const MIN_ISR: &str = "min.insync.replicas";
+    let count = |text: Option<&str>| text.and_then(|it| it.parse::<usize>().ok()).unwrap_or(1);
+    let default = |key: &str| count(current.defaults.get(key).map(String::as_str));
+    let layers = Layers::of_static(&current.defaults);
+    let value = |key: &str, own: &BTreeMap<String, String>| topic_value(key, own, &layers);
+    let defaults = (default("default.replication.factor"), default(MIN_ISR));
+    let least = |own: &BTreeMap<String, String>| count(value(MIN_ISR, own).as_deref());
+    let mut more = 0;
+    if let Change::CreateTopic(name, new) = change {
+        let own = new
+            .config
+            .iter()
+            .map(|it| (it.key.clone(), it.value.clone()));
+        let own: BTreeMap<_, _> = own.into_btree();
+        let replicas = new
+            .replicas
+            .map_or(defaults.0, |it| it.unsigned_abs().into());
+        more = (new.partitions).map_or_else(
+            || default("num.partitions") as u64,
+            |it| it.unsigned_abs().into(),
+        );
+        team.check_partitions(used, more)?;
+        team.check_bounds(name.as_str(), |key| match key {
+            "partitions" => Some(more.to_string()),
+            "replicas" => Some(replicas.to_string()),
+            _ => value(key, &own),
+        })?;
+        team.check_failover((replicas, least(&own)), defaults, current.brokers)?;
+    } else if let Change::AddPartitions(name, total) = change {
+        more = u64::from(change.partitions()) - current.topics[name].partitions as u64;
+        team.check_partitions(used, more)?;
+        team.check_bounds(name.as_str(), |key| {
+            (key == "partitions").then(|| total.to_string())
+        })?;
+    } else if let Change::Configure(name, edits) = change {
+        let old = &current.topics[name];
+        let (before, mut after) = (&old.config.own, old.config.own.clone());
+        for (key, new) in edits {
+            after.remove(key);
+            after.extend(new.clone().map(|it| (key.clone(), it)));
+        }
+        team.check_bounds(name.as_str(), |key| {
+            let new = value(key, &after);
+            (new != value(key, before) || before.get(key) != after.get(key)).then_some(new)?
+        })?;
+        if least(&after) > least(before) {
+            team.check_failover((old.replicas, least(&after)), defaults, current.brokers)?;
+        }
+    }
+    Ok(more)
 }
 
 /// What turns the settings of `old` into `new`.

@@ -298,7 +298,7 @@ const fn changes_access(request: &ControllerRequest) -> bool {
     matches!(
         request,
         ControllerRequest::Acls(_)
-            | ControllerRequest::AlterQuotas(_)
+            | ControllerRequest::AlterQuotas(..)
             | ControllerRequest::Login(LoginRequest::AlterUsers(..))
     )
 }
@@ -327,7 +327,9 @@ fn handle(
             crate::restore::begin(context, rng, request, *restore)
         }
         ControllerRequest::FinishRestore(topics) => crate::restore::finish(context, topics),
-        ControllerRequest::AlterQuotas(changes) => crate::quotas::alter(context, changes),
+        ControllerRequest::AlterQuotas(changes, user) => {
+            crate::quotas::alter(context, changes, user.as_deref())
+        }
         ControllerRequest::SetTransactionVersion(version) => crate::features::set(*version),
         ControllerRequest::RaiseLevel(request) => crate::level::raise(context, *request),
         ControllerRequest::Turn(request) => {

@@ -196,7 +196,7 @@ fn a_leader_that_is_cut_off_acknowledges_no_change_of_access_even_if_it_finds_no
     let users = LoginRequest::AlterUsers(Vec::new(), Secret::default());
     for request in [
         ControllerRequest::Acls(AlterAcls::Delete(Vec::new())),
-        ControllerRequest::AlterQuotas(Vec::new()),
+        ControllerRequest::AlterQuotas(Vec::new(), None),
         ControllerRequest::Login(users),
     ] {
         let mut cluster = Cluster::new(SnapshotPolicy::default());

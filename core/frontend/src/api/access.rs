@@ -145,7 +145,7 @@ impl<'a> Context<'a> {
     }
 
     /// Puts an event into the audit log. `describe` gives its subject and its rule.
-    fn audit(
+    pub(crate) fn audit(
         &self,
         kind: AuditKind,
         value: Option<&str>,

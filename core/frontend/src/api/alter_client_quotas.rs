@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use chronik_controller::{ControllerRequest, RequestError};
 use chronik_messages::error_code::refusal;
-use chronik_model::ErrorCode;
+use chronik_model::{ErrorCode, Form};
 use chronik_protocol::messages::alter_client_quotas_request::EntryData;
 use chronik_protocol::messages::alter_client_quotas_response as response;
 use chronik_protocol::messages::{AlterClientQuotasRequest, AlterClientQuotasResponse};
@@ -21,7 +21,7 @@ use super::{Context, HandlerError, Outcome, Request};
 type Checked = (EntryData, Result<(), RequestError>);
 
 pub(super) fn handle(
-    _context: &Context<'_>,
+    context: &Context<'_>,
     request: &Request<'_>,
 ) -> Result<Outcome, HandlerError> {
     let body: AlterClientQuotasRequest = decode(request)?;
@@ -30,8 +30,10 @@ pub(super) fn handle(
     if body.validate_only || changes.is_empty() {
         return Ok(Outcome::Reply(reply_to.encode(&respond(checked, None))?));
     }
+    let has_history = (context.view.image.level()).covers(Form::Field("quota history").level());
+    let user = has_history.then(|| context.client.principal.to_string());
     Ok(Outcome::Controller(
-        ControllerRequest::AlterQuotas(changes),
+        ControllerRequest::AlterQuotas(changes, user),
         Box::new(move |_context, reply| {
             let undecided = partition_results(reply, 1)?.err();
             reply_to.encode(&respond(checked, undecided.as_ref()))

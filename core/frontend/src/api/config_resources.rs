@@ -230,7 +230,9 @@ fn check_resource(
         ConfigResource::Team(_) => (context.view.image.level())
             .allows("a team", Teams::FORM.level())
             .map_err(|why| refusal(ErrorCode::InvalidConfig, why)),
-        ConfigResource::Broker(_) | ConfigResource::Subscription(_) => Ok(()),
+        ConfigResource::Broker(_) | ConfigResource::Subscription(_) | ConfigResource::Quota(_) => {
+            Ok(())
+        }
     }
 }
 

@@ -7,15 +7,18 @@
 //! - Without an authorizer every rule is SECURITY_DISABLED.
 //! - v1 has pattern types (KIP-290), v2 is flexible, v3 has users as resources.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use chronik_controller::{AlterAcls, ControllerReply, ControllerRequest, RequestError};
 use chronik_messages::error_code::{of_undecided, refusal};
 use chronik_model::rights::AddressRange;
-use chronik_model::{ErrorCode, Form};
+use chronik_model::{ErrorCode, Form, IntoBTree, Principal};
 use chronik_protocol::messages::create_acls_request::AclCreation;
 use chronik_protocol::messages::create_acls_response::AclCreationResult;
 use chronik_protocol::messages::{CreateAclsRequest, CreateAclsResponse};
 use chronik_security::acl::{Acl, AclFields, InvalidAcl};
+use chronik_security::authorizer::Authorizer;
 
 use super::support::{Decided, NO_AUTHORIZER, ReplyTo, decode, verdict};
 use super::{Context, HandlerError, Outcome, Request};
@@ -33,17 +36,7 @@ pub(super) fn handle(
     let checked = body.creations.iter().map(|creation| {
         check_host(&creation.host)?;
         let acl = Acl::new(fields(creation)).map_err(invalid)?;
-        if let Some(why) = acl.fields().never_matches(authorizer.has_groups())
-            && !authorizer.allows_without_acl()
-        {
-            return Err(refusal(
-                ErrorCode::InvalidRequest,
-                format!("this ACL {why}"),
-            ));
-        }
-        if acl.is_of_group() && authorizer.has_groups() {
-            groups_hold(context).map_err(|why| refusal(ErrorCode::UnsupportedVersion, why))?;
-        }
+        check_effect(context, authorizer, &acl)?;
         valid.push(acl);
         Ok(())
     });
@@ -58,6 +51,43 @@ pub(super) fn handle(
     };
     let create = ControllerRequest::Acls(AlterAcls::Create(valid));
     Ok(Outcome::Controller(create, Box::new(finish)))
+}
+
+/// Those for which a permission would be refused, each with the reason. CreateAcls itself can not only validate.
+pub(super) fn refused_principals(
+    context: &Context<'_>,
+    principals: &[String],
+) -> BTreeMap<String, String> {
+    let refused = principals.iter().filter_map(|principal| {
+        let acl = Acl::allow_everything(&Principal::ANONYMOUS)
+            .into_iter()
+            .next()?;
+        let acl = Acl::new(AclFields {
+            principal: principal.as_str(),
+            ..acl.fields()
+        })
+        .map_err(invalid);
+        let authorizer = context.view.authorizer.as_deref()?;
+        let error = (acl.and_then(|it| check_effect(context, authorizer, &it))).err()?;
+        Some((principal.clone(), error.message))
+    });
+    refused.into_btree()
+}
+
+/// Refuses an ACL that would not do what it says.
+fn check_effect(context: &Context<'_>, authorizer: &Authorizer, acl: &Acl) -> Decided {
+    if let Some(why) = acl.fields().never_matches(authorizer.has_groups())
+        && !authorizer.allows_without_acl()
+    {
+        return Err(refusal(
+            ErrorCode::InvalidRequest,
+            format!("this ACL {why}"),
+        ));
+    }
+    if acl.is_of_group() && authorizer.has_groups() {
+        groups_hold(context).map_err(|why| refusal(ErrorCode::UnsupportedVersion, why))?;
+    }
+    Ok(())
 }
 
 /// The same error for every rule.

@@ -99,13 +99,11 @@ fn create(
 ) -> Outcome {
     Outcome::Controller(
         ControllerRequest::Login(LoginRequest::CreateToken(Arc::clone(&token))),
-        Box::new(move |context, reply| {
+        Box::new(move |_context, reply| {
             let code = tokens::code_of(reply)?;
             if !code.is_none() {
                 return reply_to.encode(&refused.with_error_code(code.code()));
             }
-            let owner = format!("owner {}", token.owner);
-            context.audit_change("delegation token created", &token.id, Some(&owner));
             let created = refused
                 .with_issue_timestamp_ms(token.issued_ms)
                 .with_expiry_timestamp_ms(token.expiry_ms)

@@ -5,14 +5,17 @@
 //! - v2 also lists fenced brokers when asked (KIP-1073).
 //! - The controller is this broker: it hands requests on to the active one. A broker that stops names another.
 //! - A request with the tagged field 10004 gets the cluster's status in the same field, as JSON. Only that needs a right.
+//!   If the field asks for a [`TeamList`], a member of a team needs none for its own teams.
 
+use bytes::Bytes;
 use chronik_messages::PartitionAnswer;
 use chronik_model::ErrorCode;
+use chronik_model::config::Team;
 use chronik_model::rights::Operation::Describe;
 use chronik_protocol::messages::describe_cluster_response::DescribeClusterBroker;
 use chronik_protocol::messages::{BrokerId, DescribeClusterRequest, DescribeClusterResponse};
 use chronik_security::authorizer::Resource;
-use chronik_status::STATUS_TAG;
+use chronik_status::{ClusterStatus, STATUS_TAG, TeamList};
 
 use super::access::NOT_ALLOWED;
 use super::support::{ReplyTo, cluster_operations, decode, text};
@@ -38,20 +41,52 @@ pub(super) fn handle(
         ),
     };
     let reply_to = ReplyTo::new(request);
-    if !body.unknown_tagged_fields.contains_key(&STATUS_TAG) {
+    let Some(question) = body.unknown_tagged_fields.get(&STATUS_TAG) else {
         return Ok(Outcome::Reply(reply_to.encode(&response)?));
-    }
-    if let Err(error) = context.require(Describe, Resource::CLUSTER) {
+    };
+    let is_of_teams = **question == *TeamList::QUESTION;
+    let mut teams = context.view.image.teams().iter();
+    if !(is_of_teams && teams.any(|it| is_member(context, it)))
+        && let Err(error) = context.require(Describe, Resource::CLUSTER)
+    {
         let refused = refuse(error, NOT_ALLOWED.to_owned());
         return Ok(Outcome::Reply(reply_to.encode(&refused)?));
     }
-    let finish = move |_: &Context<'_>, mut answers: Vec<PartitionAnswer>| {
+    let finish = move |context: &Context<'_>, mut answers: Vec<PartitionAnswer>| {
         if let Some(PartitionAnswer::Status(json)) = answers.pop() {
-            response.unknown_tagged_fields.insert(STATUS_TAG, *json);
+            let json = if is_of_teams {
+                teams_in(context, &json)
+            } else {
+                Some(*json)
+            };
+            (response.unknown_tagged_fields).extend(json.map(|it| (STATUS_TAG, it)));
         }
         reply_to.encode(&response)
     };
     Ok(Outcome::Status(None, Box::new(finish)))
+}
+
+fn teams_in(context: &Context<'_>, status: &[u8]) -> Option<Bytes> {
+    let ClusterStatus {
+        mut teams, nodes, ..
+    } = serde_json::from_slice(status).ok()?;
+    if !context.has(Describe, Resource::CLUSTER) {
+        let all = context.view.image.teams();
+        teams.retain(|it| all.get(&it.name).is_some_and(|it| is_member(context, it)));
+        // An ACL may hide these topics from a member.
+        teams.iter_mut().for_each(|it| it.outside_bounds.clear());
+    }
+    let is_partial = !teams.is_empty() && nodes.iter().any(|it| it.report.is_none());
+    Some(
+        serde_json::to_vec(&TeamList { teams, is_partial })
+            .ok()?
+            .into(),
+    )
+}
+
+fn is_member(context: &Context<'_>, team: &Team) -> bool {
+    let who = context.client.subject();
+    who.principal.kind == "User" && team.has_member(&who.principal.name, who.groups.names())
 }
 
 fn describe(context: &Context<'_>, body: &DescribeClusterRequest) -> DescribeClusterResponse {

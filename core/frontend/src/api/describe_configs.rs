@@ -8,7 +8,7 @@
 //! - A group need not exist, nor a subscription to client metrics (KIP-714), nor a team.
 //! - Where documentation is asked for, it says which keys have no effect here.
 //! - A resource that is named twice is answered once.
-//! - The tagged field [`CONFIG_TAG`] asks when changes count, for the history, for a dry run, for risks, or who the caller is.
+//! - The tagged field [`CONFIG_TAG`] asks when changes count, for the history, for a dry run, for risks, or about principals.
 //!   One request may have the dry runs and the risks of many topics or groups.
 
 mod dry_run;
@@ -39,6 +39,7 @@ use chronik_status::config::{Answer, CONFIG_TAG, MAX_QUESTIONS, Question, Resour
 use self::dry_run::Pending;
 use super::access::is_refusal;
 use super::config_resources::{BROKER_LOGGER, check_loggers_are_here, check_rights, parse};
+use super::create_acls::refused_principals;
 use super::support::{ReplyTo, decode, text, verdict};
 use super::{Context, HandlerError, Outcome, Request};
 
@@ -99,7 +100,11 @@ pub(super) fn handle(
 fn begin(context: &Context<'_>, question: &Question, resource: Option<&ConfigResource>) -> Pending {
     Pending::ready(match (question, resource) {
         (Question::Counts, Some(resource)) => Some(counts(context, resource)),
-        (Question::History, _) => Some(history::of(context)),
+        (Question::History, _) => Some(history::of(context, false)),
+        (Question::WholeHistory, _) => Some(history::of(context, true)),
+        (Question::Principals(all), _) => {
+            Some(Answer::Principals(refused_principals(context, all)))
+        }
         (Question::Risks(draft), _) => Some(risks::of(context, draft.as_ref())),
         (Question::Principal, _) => Some(principal(context)),
         (Question::DryRun(values), Some(resource)) => {
@@ -122,6 +127,8 @@ const fn is_of_one(question: &Question, resource: Option<&ConfigResource>) -> bo
         Question::Risks(None)
         | Question::Counts
         | Question::History
+        | Question::WholeHistory
+        | Question::Principals(_)
         | Question::Principal
         | Question::Each(_) => false,
     }
@@ -231,6 +238,7 @@ fn configs_of(
             let team = context.view.image.teams().get(name);
             Ok(team.map(Team::describe).unwrap_or_default())
         }
+        ConfigResource::Quota(_) => Ok(Vec::new()),
     }
 }
 

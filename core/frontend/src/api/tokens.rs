@@ -55,8 +55,6 @@ pub(super) fn change(
     }
     let (fingerprint, now_ms) = (Fingerprint::of(hmac), context.now.wall_ms);
     let expiry_ms = period_ms.map(|period| now_ms.saturating_add(period));
-    let known = context.view.image.logins().token_of(fingerprint);
-    let id = known.map(|token| token.id.clone()).unwrap_or_default();
     let request = LoginRequest::ChangeToken {
         fingerprint,
         by: context.client.principal.clone(),
@@ -72,8 +70,6 @@ pub(super) fn change(
             let token = context.view.image.logins().token_of(fingerprint);
             let latest = token.map_or(i64::MAX, |token| token.max_ms);
             let expiry_ms = expiry_ms.unwrap_or(now_ms).min(latest);
-            let expiry = format!("expires at {expiry_ms}");
-            context.audit_change("delegation token changed", &id, Some(&expiry));
             respond(code, expiry_ms)
         }),
     ))

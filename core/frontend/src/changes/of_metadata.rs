@@ -1,13 +1,18 @@
 //! The audit log's words for what the controller changes.
 
+#![expect(
+    clippy::wildcard_enum_match_arm,
+    reason = "the other requests change nothing, or only nodes make them"
+)]
+
 use std::collections::BTreeMap;
 
 use chronik_controller::{
     AlterAcls, AlterConfigs, ConfigChange, ConfigOp, ConfigResource, ControllerReply as Reply,
-    ControllerRequest as Request, CreateTopics, CreatedTopic, LoginRequest, ResourceChanges,
-    RestartLockRequest, TierRequest, UserChange,
+    ControllerRequest as Request, CreateTopics, CreatedTopic, LoginRequest, NewPartitions,
+    ResourceChanges, RestartLockRequest, TierRequest, TopicRef, UserChange,
 };
-use chronik_messages::{Client, ClusterView};
+use chronik_messages::ClusterView;
 use chronik_model::config::broker_key_or_other;
 use chronik_model::mirror::{DocumentChange, MirrorChange, TopicChange};
 use chronik_model::table::TableChange;
@@ -18,13 +23,11 @@ use chronik_security::sasl::Mechanism;
 
 use super::{Change, partition_name, topic_name};
 
-/// The changes of a request that its reply confirms.
-pub(super) fn made(
-    view: &ClusterView,
-    client: &Client,
-    request: &Request,
-    reply: &Reply,
-) -> Vec<Change> {
+/// Each filter of a request may find all ACLs.
+const MAX_UNCONFIRMED_ACLS: usize = 10_000;
+
+/// The changes of a request that its reply confirms. `asked` is what [`by_result`] has made of it.
+pub(super) fn made(request: &Request, asked: Vec<Vec<Change>>, reply: &Reply) -> Vec<Change> {
     match (request, reply) {
         (Request::CreateTopics(it) | Request::BeginRestore(it, _), Reply::CreateTopics(all))
             if !it.validate_only =>
@@ -33,10 +36,10 @@ pub(super) fn made(
         }
         (Request::CreatePartitions(it), Reply::CreatePartitions(all)) if !it.validate_only => {
             let done = succeeded(all);
-            let grown = it.topics.iter().filter(|it| done.contains_key(&it.name));
-            Vec::from_iter(grown.map(|it| {
-                Change::of("partitions added", &it.name).to(format!("partitions={}", it.new_total))
-            }))
+            let all = it.topics.iter();
+            all.filter(|it| done.contains_key(&it.name))
+                .map(grown)
+                .collect()
         }
         (Request::DeleteTopics(_), Reply::DeleteTopics(all)) => {
             let deleted = all.iter().flat_map(|it| &it.1);
@@ -54,12 +57,9 @@ pub(super) fn made(
             let altered = (it.resources.iter()).filter(|it| done.contains_key(&it.resource));
             altered.flat_map(|one| settings(it, one)).collect()
         }
-        (Request::UnregisterBroker(node), Reply::UnregisterBroker(Ok(()))) => {
-            vec![Change::of("node removed", node_name(*node))]
-        }
-        // Mirrors and table writers keep their progress in the metadata.
-        (_, Reply::Partitions(results)) if !client.principal.is_of_node() => {
-            let judged = by_result(view, request).into_iter().zip(results);
+        (_, Reply::UnregisterBroker(Ok(()))) => asked.into_iter().flatten().collect(),
+        (_, Reply::Partitions(results)) => {
+            let judged = asked.into_iter().zip(results);
             let are_all_done = results.iter().all(Result::is_ok);
             let is_whole = matches!(request, Request::Mirror(_));
             let done = judged.filter(|it| it.1.is_ok() && (are_all_done || !is_whole));
@@ -69,13 +69,13 @@ pub(super) fn made(
     }
 }
 
-/// For each result of [`Reply::Partitions`] the changes that it stands for.
-fn by_result(view: &ClusterView, request: &Request) -> Vec<Vec<Change>> {
+/// What a request would change. If its reply is [`Reply::Partitions`], each result has a list.
+pub(super) fn by_result(view: &ClusterView, request: &Request) -> Vec<Vec<Change>> {
     let one = |change| vec![vec![change]];
     let feature = |name, version: String| Change::of("feature set", name).to(version);
     let transactions = |version| feature("transaction.version", format!("{version}"));
     match request {
-        Request::AlterQuotas(changes) => vec![changes.iter().map(quota).collect()],
+        Request::AlterQuotas(changes, _) => vec![changes.iter().map(quota).collect()],
         Request::Reassign(it) => Vec::from_iter(it.partitions.iter().map(|(partition, target)| {
             let object = partition_name(view, *partition);
             vec![match target {
@@ -97,6 +97,21 @@ fn by_result(view: &ClusterView, request: &Request) -> Vec<Vec<Change>> {
         Request::Login(LoginRequest::AlterUsers(changes, _)) => {
             changes.iter().map(|it| vec![password(it)]).collect()
         }
+        Request::Login(LoginRequest::CreateToken(it)) => {
+            one(Change::of("delegation token created", &it.id).to(format!("owner {}", it.owner)))
+        }
+        Request::Login(LoginRequest::ChangeToken {
+            fingerprint,
+            expiry_ms,
+            ..
+        }) => {
+            let token = view.image.logins().token_of(*fingerprint);
+            let (id, max_ms) = token.map_or(("", i64::MAX), |it| (it.id.as_str(), it.max_ms));
+            let expiry = expiry_ms.map(|it| format!("expires at {}", it.min(max_ms)));
+            one(Change::of("delegation token changed", id)
+                .to(expiry.as_deref().unwrap_or("expired")))
+        }
+        Request::UnregisterBroker(node) => one(Change::of("node removed", node_name(*node))),
         Request::SetTransactionVersion(version) => one(transactions(*version as u8)),
         Request::RaiseLevel(it) if !it.validate_only => {
             let level = feature(chronik_model::Level::FEATURE, it.level.to_string());
@@ -118,24 +133,41 @@ fn by_result(view: &ClusterView, request: &Request) -> Vec<Vec<Change>> {
         Request::Table(id, TableChange::Remember(None)) => {
             one(Change::of("table forgotten", topic_name(view, *id)))
         }
-        // The handlers of delegation tokens have their ids, and tell the audit log themselves.
-        Request::Login(_)
-        | Request::RaiseLevel(_)
-        | Request::Table(..)
-        | Request::FlushTables(_)
-        | Request::RegisterBroker(_)
-        | Request::UnregisterBroker(_)
-        | Request::DescribeQuorum
-        | Request::Load(_)
-        | Request::Rates
-        | Request::Acls(_)
-        | Request::CreateTopics(_)
-        | Request::BeginRestore(..)
-        | Request::DeleteTopics(_)
-        | Request::CreatePartitions(_)
-        | Request::AlterConfigs(_)
-        | Request::AllocateProducerIds(_) => Vec::new(),
+        _ => vec![unconfirmed(view, request)],
     }
+}
+
+/// The same for requests whose replies tell more of what was made.
+fn unconfirmed(view: &ClusterView, request: &Request) -> Vec<Change> {
+    match request {
+        Request::CreateTopics(it) | Request::BeginRestore(it, _) if !it.validate_only => {
+            Vec::from_iter((it.topics.iter()).map(|it| Change::of("topic created", &it.name)))
+        }
+        Request::CreatePartitions(it) if !it.validate_only => it.topics.iter().map(grown).collect(),
+        Request::DeleteTopics(it) => Vec::from_iter(it.topics.iter().map(|it| match it {
+            TopicRef::Name(name) => Change::of("topic deleted", name),
+            TopicRef::Id(id) => Change::of("topic deleted", topic_name(view, *id)),
+        })),
+        Request::Acls(AlterAcls::Create(all)) => {
+            Vec::from_iter((all.iter()).map(|it| Change::of("ACL created", it.to_string())))
+        }
+        Request::Acls(AlterAcls::Delete(filters)) => {
+            let found = filters.iter().flat_map(|it| view.image.acls().matching(it));
+            Vec::from_iter(
+                found
+                    .take(MAX_UNCONFIRMED_ACLS)
+                    .map(|it| Change::of("ACL deleted", it.to_string())),
+            )
+        }
+        Request::AlterConfigs(it) if !it.validate_only => {
+            (it.resources.iter().flat_map(|one| settings(it, one))).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+fn grown(topic: &NewPartitions) -> Change {
+    Change::of("partitions added", &topic.name).to(format!("partitions={}", topic.new_total))
 }
 
 fn succeeded<K: Ord, T, E>(results: &[(K, Result<T, E>)]) -> BTreeMap<&K, &T> {
@@ -163,6 +195,7 @@ fn settings(request: &AlterConfigs, altered: &ResourceChanges) -> Vec<Change> {
         ConfigResource::Group(name) => (format!("group {name}"), false),
         ConfigResource::Subscription(name) => (format!("subscription {name}"), false),
         ConfigResource::Team(name) => (format!("team {name}"), false),
+        ConfigResource::Quota(entity) => (entity.clone(), false),
     };
     let of_key = |ConfigChange { key, op, value }: &ConfigChange| {
         let object = format!("{key} of {whose}");
@@ -231,13 +264,14 @@ fn mirror(view: &ClusterView, change: &MirrorChange) -> Vec<Change> {
     own.into_iter().chain(of_topics).collect()
 }
 
-#[expect(
-    clippy::wildcard_enum_match_arm,
-    reason = "only nodes ask for the others"
-)]
 fn tier(view: &ClusterView, request: &TierRequest) -> Option<Change> {
     match request {
         TierRequest::Attach(it) => Some(Change::of("topic attached", &it.name)),
+        TierRequest::Recover(Recovery::Records(all)) => {
+            let object = "settings, ACLs, quotas and teams";
+            Some(Change::of("metadata recovered", object).to(format!("{} entries", all.len())))
+        }
+        TierRequest::Recover(Recovery::Topic(it)) => Some(Change::of("topic recovered", &it.name)),
         TierRequest::Recover(Recovery::Finish { number, .. }) => {
             Some(Change::of("cluster recovered", format!("catalog {number}")))
         }

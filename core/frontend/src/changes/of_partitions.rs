@@ -21,12 +21,9 @@ pub(super) fn of_op(
     op: &PartitionOp,
 ) -> Option<Change> {
     match op {
-        // Kafka Streams deletes what it has read of these topics all the time.
-        PartitionOp::DeleteRecords { .. }
-            if !topic_name(view, partition.topic_id).ends_with("-repartition") =>
-        {
+        PartitionOp::DeleteRecords { before } => {
             let object = partition_name(view, partition);
-            Some(Change::of("records deleted", object))
+            Some(Change::of("records deleted", object).to(format!("before offset {}", before.0)))
         }
         PartitionOp::ChangeShare(change) => {
             let deed = match change.action {
@@ -83,6 +80,22 @@ pub(super) fn without_membership(request: &GroupRequest) -> Option<&CommitOffset
         GroupRequest::CommitOffsets(commit) if commit.fence.generation_or_epoch < 0 => Some(commit),
         _ => None,
     }
+}
+
+/// Whether it is an error that a leader may give after it has made the change.
+pub(super) const fn is_undecided(answer: &PartitionAnswer) -> bool {
+    matches!(
+        answer,
+        PartitionAnswer::Failed(
+            ErrorCode::RequestTimedOut
+                | ErrorCode::NotEnoughReplicas
+                | ErrorCode::NotEnoughReplicasAfterAppend
+                | ErrorCode::NotLeaderOrFollower
+                | ErrorCode::KafkaStorageError
+                | ErrorCode::NotCoordinator
+                | ErrorCode::CoordinatorNotAvailable
+        )
+    )
 }
 
 /// Those of the changes that the answer confirms.

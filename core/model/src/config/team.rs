@@ -47,6 +47,8 @@ pub struct Allowances(pub BTreeMap<String, Allowance>);
 pub struct Allowance {
     /// Of [`TeamLimit::Bytes`].
     pub bytes: u64,
+    /// What the shard may take of these until the next count.
+    pub burst_bytes: u64,
     /// Of [`TeamLimit::Groups`].
     pub groups: u64,
 }
@@ -85,13 +87,8 @@ impl Teams {
     /// The one team for which a user's connections count: the first that names the user, or else one of its groups.
     #[must_use]
     pub fn of_user(&self, user: &str, groups: &[Box<str>]) -> Option<&Team> {
-        let names_user = |it: &str| it.strip_prefix("User:") == Some(user);
-        let names_group = |it: &str| {
-            let group = it.strip_prefix("Group:");
-            groups.iter().any(|own| group == Some(&**own))
-        };
-        let direct = self.iter().find(|it| it.users().any(names_user));
-        direct.or_else(|| self.iter().find(|it| it.users().any(names_group)))
+        let direct = self.iter().find(|it| it.has_member(user, &[]));
+        direct.or_else(|| self.iter().find(|it| it.has_member(user, groups)))
     }
 
     /// Sets one key of a team, or with `None` removes it.
@@ -170,6 +167,15 @@ impl Team {
         list.flat_map(|it| it.split(';'))
     }
 
+    /// Whether it names the user, or one of these groups.
+    #[must_use]
+    pub fn has_member(&self, user: &str, groups: &[Box<str>]) -> bool {
+        self.users().any(|it| match it.split_once(':') {
+            Some(("Group", name)) => groups.iter().any(|own| **own == *name),
+            other => other == Some(("User", user)),
+        })
+    }
+
     /// `None` for no limit.
     #[must_use]
     pub fn limit(&self, limit: TeamLimit) -> Option<u64> {
@@ -223,6 +229,31 @@ impl Team {
             )),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// A topic that can spare no replica makes its nodes unsafe to stop, for all teams. So a team may have one only if its
+    /// bounds say so, or if the cluster's defaults do no better. Each pair has the replicas and `min.insync.replicas`.
+    ///
+    /// # Errors
+    /// The refusal, as a sentence.
+    pub fn check_failover(
+        &self,
+        (replicas, least): (usize, usize),
+        defaults: (usize, usize),
+        brokers: usize,
+    ) -> Result<(), String> {
+        let is_bounded = |key| self.section(Self::BOUNDS).any(|it| it.0 == key);
+        if replicas > least
+            || (is_bounded("replicas") && is_bounded("min.insync.replicas"))
+            || brokers < 3
+            || defaults.0 <= defaults.1
+        {
+            return Ok(());
+        }
+        Err(format!(
+            "team {} allows no replicas={replicas} with min.insync.replicas={least}, because no node could be stopped: use more replicas than that, or give the team bounds for both",
+            self.name
+        ))
     }
 
     /// Its settings, as DescribeConfigs shows them.

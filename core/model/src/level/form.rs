@@ -61,6 +61,7 @@ impl Form<'_> {
             Self::Key("chronik.clock.confirmed.ms" | "chronik.unset.defaults") => FOUR,
             Self::Field("transaction pause") | Self::Tag(83, 10_002) => FOUR,
             Self::Record(37, 0) | Self::Question(62 | 63) | Self::Request(10_017, 0) => FOUR,
+            Self::Question(75) | Self::Field("quota history") => FOUR,
             Self::Record(44, 0) | Self::Field("team") | Self::Key("chronik.max.connections.per.user") => FOUR,
 
             // Level 3, which is released.
@@ -151,6 +152,7 @@ mod tests {
         "group topics",
         "handed over",
         "offset gap",
+        "quota history",
         "readings",
         "replica limit",
         "share extension",

@@ -103,7 +103,8 @@ impl<C: Kind> Host<C> {
             Some(_) => Appends::Records,
             None => C::appends(&request),
         };
-        match self.coordinator_for(cx.replicas, asked.partition, &request, appends) {
+        let user = asked.permissions.user();
+        match self.coordinator_for(cx.replicas, asked.partition, &request, user, appends) {
             Ok(slot) => {
                 let founded = self.founded_by(slot, &request, cx.replicas);
                 let allowance = founded
@@ -119,6 +120,12 @@ impl<C: Kind> Host<C> {
                     let error = ErrorCode::CoordinatorLoadInProgress;
                     return cx.out.answer(asker, PartitionAnswer::Failed(error));
                 }
+                self.charge(
+                    slot,
+                    &request,
+                    user,
+                    added_bytes * usize::from(cx.config.count),
+                );
                 // A reply without a subject waits for the whole log. The subject's other replies do not wait for a barrier.
                 let subject = C::subject(&request).filter(|_| barrier.is_none());
                 let waiter = self.wait(Asked {
@@ -143,6 +150,23 @@ impl<C: Kind> Host<C> {
         }
     }
 
+    pub(super) fn refuse_more_of(&mut self, full: &[Full]) {
+        full.clone_into(&mut self.full);
+        (self.paid_bytes)
+            .retain(|(kind, _), _| full.iter().any(|it| it.kind == *kind && !it.forgives));
+    }
+
+    /// Notes who adds to the kinds that are full.
+    fn charge(&mut self, slot: LogSlot, request: &C::Request, user: Option<&str>, bytes: usize) {
+        for full in &self.full {
+            if (self.hosted.get(&slot)).is_some_and(|it| it.machine.adds(request, full.kind))
+                && let Some(payer) = C::subject(request).and_then(|id| full.payer(&id, user))
+            {
+                *(self.paid_bytes.entry((full.kind, payer.to_owned()))).or_default() += bytes;
+            }
+        }
+    }
+
     /// The group that a request would create, if any team has a limit.
     fn founded_by(
         &self,
@@ -161,6 +185,7 @@ impl<C: Kind> Host<C> {
         replicas: &Replicas,
         partition: TopicPartition,
         request: &C::Request,
+        user: Option<&str>,
         appends: Appends,
     ) -> Result<LogSlot, ErrorCode> {
         let slot = replicas
@@ -170,8 +195,12 @@ impl<C: Kind> Host<C> {
         let hosted = hosted.ok_or(ErrorCode::NotCoordinator)?;
         let Hosted { state, machine, .. } = hosted;
         let refuses = |full: &Full| {
+            let paid = |it: &str| self.paid_bytes.get(&(full.kind, it.to_owned())).copied();
             machine.adds(request, full.kind)
-                && C::subject(request).is_none_or(|id| full.refuses_id(&id))
+                && C::subject(request).is_none_or(|id| match full.payer(&id, user) {
+                    Some(payer) => full.refuses_payer(&id, paid(payer).unwrap_or(0)),
+                    None => full.refuses_id(&id),
+                })
         };
         match state {
             State::Ready if self.full.iter().any(refuses) => Err(ErrorCode::PolicyViolation),

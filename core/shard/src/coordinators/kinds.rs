@@ -61,7 +61,7 @@ impl Coordinators {
     }
 
     pub(crate) fn refuse_more_of(&mut self, full: &[Full]) {
-        each_kind!(self, |host| full.clone_into(&mut host.full));
+        each_kind!(self, |host| host.refuse_more_of(full));
     }
 
     #[cfg(test)]

@@ -143,10 +143,11 @@ impl Coordinating<'_> {
         asker: Asker,
         partition: TopicPartition,
         request: Box<TxnRequest>,
+        permissions: Permissions,
     ) {
         let request = CoordinatorRequest {
             asker,
-            permissions: Permissions::default(),
+            permissions,
             partition,
             request,
         };

@@ -10,6 +10,7 @@ use chronik_messages::{
     Acks, Asker, Noted, NotedTraffic, PartitionAnswer, ProducePart, ProduceRun, Produced,
     ShardReply, error_code,
 };
+use chronik_model::config::Allowance;
 use chronik_model::{ErrorCode, Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::partition_log::sequenced;
@@ -283,17 +284,27 @@ impl Replicas {
     /// Takes so many `bytes` from the allowance of the topic's team, once for each replica. Returns `false` if nothing was left.
     #[inline]
     pub(crate) fn take_allowance(&mut self, partition: TopicPartition, bytes: usize) -> bool {
-        if !self.allowances.0.is_empty()
-            && let Some(view) = &self.view
-            && let Some(topic) = view.image.topic(partition.topic_id)
-            && let Some(state) = topic.partition(partition.partition)
-            && let Some(left) = self.allowances.of_topic(topic.name.as_str())
-        {
-            let before = left.bytes;
-            left.bytes = before.saturating_sub((bytes * state.target().len()) as u64);
-            return before > 0;
-        }
-        true
+        self.allowance_of(partition).is_none_or(|(left, replicas)| {
+            let (before, taken) = (left.bytes, (bytes * replicas) as u64);
+            left.bytes = before.saturating_sub(taken);
+            left.burst_bytes = left.burst_bytes.saturating_sub(taken);
+            before > 0
+        })
+    }
+
+    /// That of the topic's team, with the number of the partition's replicas.
+    #[inline]
+    pub(crate) fn allowance_of(
+        &mut self,
+        partition: TopicPartition,
+    ) -> Option<(&mut Allowance, usize)> {
+        let view = self
+            .view
+            .as_ref()
+            .filter(|_| !self.allowances.0.is_empty())?;
+        let topic = view.image.topic(partition.topic_id)?;
+        let replicas = topic.partition(partition.partition)?.target().len();
+        Some((self.allowances.of_topic(topic.name.as_str())?, replicas))
     }
 
     /// A retriable error, if the producer may be about to repeat the batch before this one.

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use chronik_http::Service;
 use chronik_model::config::{Allowances, Team};
 use chronik_model::{IntoBTree, NodeId, TopicPartition};
-use chronik_node::{ClusterView, Message, PeersInput, ShardId};
+use chronik_node::{ClusterView, Message, PeersInput, ShardId, ShardInput};
 use chronik_runtime::sync::lock;
 use chronik_runtime::{log, spawn};
 use chronik_status::{TeamNote, TeamShare, TeamShares, TeamTally};
@@ -23,6 +23,9 @@ use crate::hub::Hub;
 const PAUSE_FACTOR: u32 = 50;
 const MIN_PAUSE: Duration = Duration::from_millis(200);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// The same while batches would have to wait for a later count.
+const BUSY_PAUSE_FACTOR: u32 = 5;
+const MIN_BUSY_PAUSE: Duration = Duration::from_millis(10);
 /// A note that says nothing new is sent again after this time, as it may have been lost.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
 /// Partitions that are looked at before a shard's lock is given back.
@@ -91,6 +94,7 @@ impl Service for TeamService {
 impl Counter {
     fn run(&self, woken: &Receiver<()>) {
         let mut told = (TeamNote::default(), Instant::now());
+        let mut pause = MIN_PAUSE;
         while woken.recv().is_ok() {
             while let Some(view) = self.hub.view().filter(|it| !it.image.teams().is_empty()) {
                 let began = Instant::now();
@@ -99,12 +103,15 @@ impl Counter {
                     self.tell(&view, &note);
                     told = (note.clone(), Instant::now());
                 }
-                if let Some(allowances) = self.left(&view, note) {
-                    self.give(&allowances);
-                }
-                thread::sleep((began.elapsed() * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE));
+                let ((allowances, is_exact), took) = (self.left(&view, note), began.elapsed());
+                pause = match self.give(&allowances, is_exact) {
+                    true => (took * BUSY_PAUSE_FACTOR).max(MIN_BUSY_PAUSE),
+                    false => pause * 2,
+                };
+                pause = pause.min((took * PAUSE_FACTOR).clamp(MIN_PAUSE, MAX_PAUSE));
+                thread::sleep(pause);
             }
-            self.give(&Allowances::default());
+            self.give(&Allowances::default(), true);
         }
     }
 
@@ -150,19 +157,30 @@ impl Counter {
         }
     }
 
-    fn left(&self, view: &ClusterView, own: TeamNote) -> Option<Allowances> {
+    fn left(&self, view: &ClusterView, own: TeamNote) -> (Allowances, bool) {
         let is_live = |node| view.image.live_epoch(NodeId(node)).is_some();
         let mut tally = lock(&self.tally);
         tally.hear(view.node_id.0, own);
-        tally.allowances(self.hub.clock.mono(), view.image.teams(), is_live)
+        let shards = view.image.live_brokers().count().max(1) * self.hub.shard_count();
+        tally.allowances(
+            self.hub.clock.mono(),
+            view.image.teams(),
+            shards as u64,
+            is_live,
+        )
     }
 
-    fn give(&self, allowances: &Allowances) {
-        for index in 0..self.hub.shard_count() {
-            let own = allowances.clone();
-            if let Some(mut shard) = self.hub.shard(index) {
-                shard.set_allowances(own);
+    /// Returns whether a shard wants the next count soon.
+    fn give(&self, allowances: &Allowances, is_exact: bool) -> bool {
+        let (hub, mut is_any_busy) = (&self.hub, false);
+        for index in 0..hub.shard_count() {
+            let is_busy =
+                (hub.shard(index)).is_some_and(|mut it| it.set_allowances(allowances, is_exact));
+            if is_busy && hub.take_turn(index, ShardInput::Requests(Vec::new()), None) {
+                hub.journal.mark();
             }
+            is_any_busy |= is_busy;
         }
+        is_any_busy
     }
 }

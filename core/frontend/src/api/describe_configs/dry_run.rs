@@ -108,9 +108,10 @@ pub(super) fn start(context: &Context<'_>, resource: &ConfigResource, values: &V
     let topics: Vec<&Arc<TopicImage>> = match resource {
         ConfigResource::Topic(name) => Vec::from_iter(image.topic_by_name(name)),
         ConfigResource::Broker(_) => image.topics().collect(),
-        ConfigResource::Group(_) | ConfigResource::Subscription(_) | ConfigResource::Team(_) => {
-            Vec::new()
-        }
+        ConfigResource::Group(_)
+        | ConfigResource::Subscription(_)
+        | ConfigResource::Team(_)
+        | ConfigResource::Quota(_) => Vec::new(),
     };
     // Another leader has other values of its own, so the change may concern it although it does not concern this one.
     let is_shared = !matches!(resource, ConfigResource::Broker(Some(_)));
@@ -137,7 +138,7 @@ impl<'a> Proposal<'a> {
             ConfigResource::Broker(node_id) => view.image.broker_configs(*node_id),
             ConfigResource::Group(group_id) => view.image.group_configs(group_id),
             ConfigResource::Subscription(name) => view.image.subscription(name),
-            ConfigResource::Team(_) => return None,
+            ConfigResource::Team(_) | ConfigResource::Quota(_) => return None,
         };
         let current = current.unwrap_or(NONE);
         Some(Self {
@@ -166,7 +167,8 @@ impl<'a> Proposal<'a> {
             ConfigResource::Topic(_)
             | ConfigResource::Group(_)
             | ConfigResource::Subscription(_)
-            | ConfigResource::Team(_) => {}
+            | ConfigResource::Team(_)
+            | ConfigResource::Quota(_) => {}
         }
         layers
     }
@@ -178,7 +180,7 @@ impl<'a> Proposal<'a> {
             ConfigResource::Topic(_) => describe_topic(overrides, &layers),
             ConfigResource::Group(_) => describe_group(overrides, &layers),
             ConfigResource::Subscription(_) => describe_subscription(overrides),
-            ConfigResource::Team(_) => Vec::new(),
+            ConfigResource::Team(_) | ConfigResource::Quota(_) => Vec::new(),
             ConfigResource::Broker(Some(_)) => describe_broker(&Layers {
                 dynamic_broker: overrides,
                 ..layers
@@ -217,7 +219,8 @@ impl<'a> Proposal<'a> {
             ConfigResource::Topic(_)
             | ConfigResource::Group(_)
             | ConfigResource::Subscription(_)
-            | ConfigResource::Team(_) => return None,
+            | ConfigResource::Team(_)
+            | ConfigResource::Quota(_) => return None,
         };
         Some(topic_settings(topic, overrides, &self.layers()))
     }

@@ -7,13 +7,16 @@ use chronik_status::config::{Answer, Change, Resource};
 
 use crate::api::Context;
 
-/// The changes of all resources whose configs the client may describe, of deleted topics too.
-pub(super) fn of(context: &Context<'_>) -> Answer {
+/// The changes of all resources whose configs the client may describe, of deleted topics too. Those of teams and quotas are
+/// only in the whole history.
+pub(super) fn of(context: &Context<'_>, is_whole: bool) -> Answer {
     let is_visible = |changed: &&ChangedKey| {
         let resource = match &changed.resource {
             ConfigResource::Topic(name) => authorizer::Resource::topic(name),
             ConfigResource::Group(group_id) => authorizer::Resource::group(group_id),
+            ConfigResource::Team(_) | ConfigResource::Quota(_) if !is_whole => return false,
             ConfigResource::Broker(_)
+            | ConfigResource::Quota(_)
             | ConfigResource::Subscription(_)
             | ConfigResource::Team(_) => authorizer::Resource::CLUSTER,
         };
@@ -34,6 +37,7 @@ fn change(changed: ChangedKey) -> Change {
             ConfigResource::Group(group_id) => Resource::Group(group_id),
             ConfigResource::Subscription(name) => Resource::Subscription(name),
             ConfigResource::Team(name) => Resource::Team(name),
+            ConfigResource::Quota(entity) => Resource::Quota(entity),
         },
         key: changed.key,
         values: changed.values,

@@ -105,7 +105,9 @@ fn of_draft(context: &Context<'_>, draft: &Draft) -> Vec<Caution> {
     let exposure = match &draft.resource {
         Resource::Topic(name) => of_topic(context, name, draft),
         Resource::Broker(node) => of_broker(context, node.map(NodeId), draft),
-        Resource::Group(_) | Resource::Subscription(_) | Resource::Team(_) => None,
+        Resource::Group(_) | Resource::Subscription(_) | Resource::Team(_) | Resource::Quota(_) => {
+            None
+        }
     };
     let is_whole = draft.is_new || draft.replicas.is_some();
     let is_wanted = |risk: Risk| is_whole || draft.values.keys().any(|it| risk.concerns(it));

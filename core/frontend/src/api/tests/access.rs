@@ -253,7 +253,7 @@ fn quotas_spare_tunnels_and_new_connections_of_the_listener_for_nodes() {
     ] {
         let entity = Entity::parse([(entity, None)]).unwrap();
         let changes = Change::parse(&entity, &[(key, Some(1.0))]).unwrap();
-        cluster.send(ControllerRequest::AlterQuotas(changes));
+        cluster.send(ControllerRequest::AlterQuotas(changes, None));
     }
     let mut leader = frontend(&cluster, "root", BROKERS);
     for frame in tunnel_of_ann(&cluster) {

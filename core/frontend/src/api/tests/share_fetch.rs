@@ -427,7 +427,7 @@ fn a_quota_lets_acquired_records_leave_and_then_acquires_none() {
     let mut cluster = Cluster::new(&[]);
     let entity = Entity::parse([("user", None)]).unwrap();
     let changes = Change::parse(&entity, &[("consumer_byte_rate", Some(10.0))]).unwrap();
-    cluster.send(ControllerRequest::AlterQuotas(changes));
+    cluster.send(ControllerRequest::AlterQuotas(changes, None));
     let mut bench = Bench::of(cluster).holding();
     assert!(bench.frontend.is_throttled(CONNECTION));
     bench.fetch(1, &[], &[]);

@@ -76,6 +76,7 @@ impl Bench {
             asker: Asker::Request(ticket(0)),
             partition: self.partition,
             request: Box::new(request),
+            permissions: chronik_messages::Permissions::default(),
         }]))
     }
 
