@@ -109,7 +109,7 @@ fn add(sums: &mut BTreeMap<String, UserTraffic>, before: &Reading, after: Readin
             sum.team = sum
                 .team
                 .take()
-                .or(Some(now.team).filter(|it| !it.is_empty()));
+                .or_else(|| Some(now.team).filter(|it| !it.is_empty()));
         }
     }
 }

@@ -337,7 +337,7 @@ impl Host {
     pub(super) fn tell_of_space(&mut self, stage: &mut Stage, free: FreeSpace) {
         let moment = self.moment(stage);
         if let State::Up(node) = &mut self.state {
-            node.load.is_full = full;
+            node.load.is_full = free != FreeSpace::Enough;
             let input = || ShardInput::FreeSpace(free);
             node.tell_shards(stage, &moment, From::Journal, input);
         }
