@@ -31,8 +31,27 @@ impl Walk {
         let others = std::iter::from_fn(|| turns.pop().filter(|_| has_others));
         let others = others.filter_map(|(_, _, Reverse(index))| self.lanes.get(index));
         let others = others.map(|it| it.upcoming(is_backwards));
-        [first].into_iter().chain(others).collect()
+        let all = [first].into_iter().chain(others);
+        // The first record in doubt narrows the plan, and the index may then exclude all the rest.
+        let may_narrow = self.read_bytes == 0 && self.cursor.doubts.is_empty();
+        match may_narrow && lane.candidates.is_some() {
+            true => all.map(next_step).collect(),
+            false => all.collect(),
+        }
     }
+}
+
+fn next_step(mut it: Upcoming) -> Upcoming {
+    let step = i64::try_from(it.step_offsets).unwrap_or(i64::MAX);
+    it.ranges.truncate(1);
+    for range in &mut it.ranges {
+        let step = step.min(range.end.since(range.start));
+        *range = match it.is_backwards {
+            true => range.end - step..range.end,
+            false => range.start..range.start + step,
+        };
+    }
+    it
 }
 
 impl Lane {
