@@ -75,8 +75,8 @@ def test_a_new_mirror_names_the_groups_that_it_had_no_time_to_check(here, listin
         source.run("group", "reset-offsets", group, "--topic", "old", "--to-latest", "--execute")
 
     def slowly(request: bytes, answer: bytes) -> bytes:
-        """Three groups use up the 10 s of the check."""
-        time.sleep(3.5 if request[4:6] == OFFSET_FETCH else 0)
+        """The offsets of the groups use up the 10 s of the check."""
+        time.sleep(11 if request[4:6] == OFFSET_FETCH else 0)
         return answer
 
     relay.change = slowly
