@@ -79,6 +79,33 @@ def test_every_leader_holds_a_client_to_the_acls_of_its_groups(bearers: Bearers,
     bearers.nodes[0].wait_for_line("logged in", "User:ann", "groups contractors, staff")
 
 
+@pytest.mark.parametrize(
+    ("user", "groups", "expected"),
+    [
+        ("ann", "staff contractors", REFUSED),
+        ("ann", "staff\tcontractors", REFUSED),
+        ("ann", "CN=staff,OU=groups contractors", REFUSED),
+        ("ann", "CN=staff,OU=groups CN=temps,OU=groups", REFUSED),
+        ("ann", "CN=staff,OU=groups,CN=temps,OU=groups", REFUSED),
+        ("ann", "cn=staff,cn=temps", REFUSED),
+        ("ann", "CN=Domain Admins,CN=Users,DC=com", ALLOWED),
+        ("ann", ["former contractors"], ALLOWED),
+        ("bob", "no pay", REFUSED),
+        ("bob", "Domain Admins", REFUSED),
+        ("bob", ["Domain Admins"], ALLOWED),
+    ],
+)
+def test_a_string_that_may_join_groups_misses_no_denial_and_gains_nothing(
+    bearers: Bearers, guarded: str, user: str, groups: str | list[str], expected: list[int]
+):
+    admins = of_group("Domain Admins", Acl("bob", "All", "Topic", guarded))
+    assert set(error_codes(bearers.root.ask("CreateAcls", creations=[admins]))) == {0}
+    admin = bearers.forwarded("bob", groups=["Domain Admins"])
+    wait_until("the ACL", 10, lambda: writes(admin, guarded) == ALLOWED)
+
+    assert writes(bearers.forwarded(user, groups=groups), guarded) == expected
+
+
 def test_a_write_does_not_pass_on_the_check_of_the_same_user_with_other_groups(bearers: Bearers, guarded: str):
     request = produce("", guarded, Batch())
     # Enough for one of each on every event loop.

@@ -59,7 +59,7 @@ impl fmt::Display for Groups {
         match self {
             Self::None => f.write_str("no groups"),
             Self::Of(names) => write!(f, "groups {}", names.join(", ")),
-            Self::Unknown => f.write_str("unknown groups, so every denial of a group applies"),
+            Self::Unknown => f.write_str("unknown groups, so every denial of a group applies: its token has no complete list of them"),
         }
     }
 }

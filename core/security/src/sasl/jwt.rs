@@ -152,10 +152,30 @@ fn claim<'a>(claims: &'a Map<String, Value>, path: &str) -> Option<&'a Value> {
 }
 
 /// Some issuers join groups into one string. Taken for one group, it would escape their denials. Taken for several, a
-/// group `x,ops` would have the rights of `ops`. The commas of a distinguished name join no groups.
+/// group `x ops` would have the rights of `ops`.
 fn may_be_list(text: &str) -> bool {
-    let is_distinguished = text.split(',').all(|it| it.contains('='));
-    text.starts_with('[') || text.contains(';') || (text.contains(',') && !is_distinguished)
+    let is_separator = |it: char| it == ',' || it.is_whitespace();
+    text.starts_with('[')
+        || text.contains(';')
+        || (text.contains(is_separator) && !is_one_distinguished_name(text))
+}
+
+/// Such as `CN=Domain Admins,CN=Users,DC=com`. A second name would bring the first attribute back, or a space in the last part.
+fn is_one_distinguished_name(text: &str) -> bool {
+    let parts = text.split(',').map(|part| {
+        let (key, value) = part.split_once('=')?;
+        let is_plain = key.chars().all(char::is_alphanumeric) && !value.contains('=');
+        is_plain.then_some((key, value))
+    });
+    let parts = Option::<Vec<_>>::from_iter(parts).unwrap_or_default();
+    let [(first, _), .., (_, last)] = parts[..] else {
+        return false;
+    };
+    let is_first = |it: &&(&str, &str)| it.0.eq_ignore_ascii_case(first);
+    let mut parents = parts.iter().skip_while(is_first).peekable();
+    parents.peek().is_some()
+        && !parents.any(|it| is_first(&it))
+        && !last.contains(char::is_whitespace)
 }
 
 /// Keys and addresses in the header (`jwk`, `jku`, `x5u`) are never used.
