@@ -162,6 +162,22 @@ def test_a_team_has_topics_without_failover_only_by_its_bounds(request: pytest.F
     assert "team pay allows no replicas=1" in refused.stdout + refused.stderr
 
 
+def test_a_removal_that_breaks_a_bound_is_refused_before_it_changes_anything(request: pytest.FixtureRequest):
+    shared = Shared.of_three(request, {})
+    shared.apply(teams=[team("pay", bounds={"replicas": 3})], topics=[{"name": "a"}, {"name": "pay.t"}])
+    remove = lambda *more, status: shared.run("cluster", "remove", 3, "--accept-fewer-replicas", *more, status=status)
+    placed = lambda: [it["replicas"] for it in json.loads(shared.run("cluster", "partitions", "-o", "json").stdout)]
+    before = placed()
+
+    for more in (["--dry-run"], []):
+        assert "team pay allows no replicas=2" in remove(*more, status=1).stderr
+
+    assert placed() == before and shared.create("pay", "pay.u", 1, 3) == 0
+    shared.apply(teams=[team("pay", bounds={"replicas": "2..3"})])
+    remove(status=0)
+    assert {len(it) for it in placed()} == {2}
+
+
 def work_until(done: threading.Event, shared: Shared) -> int:
     """Each round of pay has new clients, a new topic and a new group. Returns how many there were."""
     errors = list[object]()

@@ -120,11 +120,7 @@ pub(crate) fn check_replicas(
     replicas: usize,
 ) -> Result<(), RequestError> {
     let name = image.topic(topic).map_or("", |it| it.name.as_str());
-    let team = image.teams.owner_of(name);
-    let value_of = |key: &str| (key == "replicas").then(|| replicas.to_string());
-    team.map_or(Ok(()), |it| {
-        it.check_bounds(name, value_of).map_err(violation)
-    })
+    (image.teams.check_replicas(name, replicas)).map_err(violation)
 }
 
 fn min_isr(context: &Context<'_>, configs: &ConfigMap) -> usize {

@@ -268,6 +268,7 @@ impl<'a> Work<'a> {
         let losses = Losses::of(&layout, nodes, &plan);
         let in_bucket = self.admin.heads(&losses.lost);
         check_costs(&layout, nodes, (&plan, &losses), &in_bucket, costs)?;
+        self.admin.check_bounds(&layout, &plan.moves)?;
         Ok((layout, plan, losses))
     }
 

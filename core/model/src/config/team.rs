@@ -91,6 +91,15 @@ impl Teams {
         direct.or_else(|| self.iter().find(|it| it.has_member(user, groups)))
     }
 
+    /// Holds a partition that gets another number of replicas to the bounds of its team.
+    ///
+    /// # Errors
+    /// As [`Team::check_bounds`].
+    pub fn check_replicas(&self, topic: &str, replicas: usize) -> Result<(), String> {
+        let value_of = |key: &str| (key == "replicas").then(|| replicas.to_string());
+        (self.owner_of(topic)).map_or(Ok(()), |it| it.check_bounds(topic, value_of))
+    }
+
     /// Sets one key of a team, or with `None` removes it.
     pub fn set(&mut self, name: &str, key: &str, value: Option<&str>) {
         let team = self.0.entry(name.to_owned()).or_default();

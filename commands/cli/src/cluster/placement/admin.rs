@@ -9,6 +9,7 @@ use std::time::Duration;
 use chronik_admin::configs::entries;
 use chronik_admin::groups::TopicSelection;
 use chronik_admin::layout::{Layout, Moves, Node, Place};
+use chronik_admin::teams;
 use chronik_admin::topics::tiers;
 use chronik_client::calls::{self, ConfigResource, Election};
 use chronik_client::{Client, ClientError, ClientResult, OrRefused, Retry, Target, plain};
@@ -110,6 +111,23 @@ impl<'a> Admin<'a> {
         Ok(self.weigh(layout))
     }
 
+    /// Refuses moves that the controller would refuse for a team's bound on replicas, before any has begun.
+    pub(super) fn check_bounds(&mut self, layout: &Layout, moves: &Moves) -> ClientResult<()> {
+        let mut resized = resized(layout, moves).peekable();
+        if resized.peek().is_none() {
+            return Ok(());
+        }
+        let teams = self.attempt(|client, _| teams::all(client))?;
+        resized.try_for_each(|(place, replicas)| {
+            let checked = teams.check_replicas(&place.topic, replicas);
+            checked.map_err(|why| {
+                ClientError::cannot(format!("move {place}"), why).advising(
+                    ". Nothing was moved. Change the team's bound with `chronik apply` first",
+                )
+            })
+        })
+    }
+
     pub(super) fn rack_risks(&mut self, layout: &Layout, moves: &Moves) -> Vec<String> {
         layout.rack_risks(self.client, moves.iter())
     }
@@ -186,9 +204,7 @@ impl<'a> Admin<'a> {
         throttle: Option<u64>,
     ) -> ClientResult<()> {
         // A plan that keeps the replication factor must not undo a change that began meanwhile.
-        let changes_factor = moves
-            .iter()
-            .any(|(place, it)| it.len() != layout.partitions[place].target().len());
+        let changes_factor = resized(layout, moves).next().is_some();
         let copies = |place: &Place| {
             let replicas = &layout.partitions[place].replicas;
             moves[place].iter().any(|it| !replicas.contains(it))
@@ -298,6 +314,12 @@ impl<'a> Admin<'a> {
         }
         Ok(self.asked.map_or(Target::Any, Target::Broker))
     }
+}
+
+/// The partitions that get another number of replicas, with that.
+fn resized<'a>(layout: &'a Layout, moves: &'a Moves) -> impl Iterator<Item = (&'a Place, usize)> {
+    let all = moves.iter().map(|(place, it)| (place, it.len()));
+    all.filter(|(place, replicas)| *replicas != layout.partitions[*place].target().len())
 }
 
 fn nodes(client: &mut Client, to: Target) -> ClientResult<BTreeMap<NodeId, Node>> {

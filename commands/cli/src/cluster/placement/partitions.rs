@@ -112,6 +112,7 @@ impl Work<'_> {
     ) -> ClientResult<Output> {
         let moves = &plan.moves;
         check(layout, moves, manner)?;
+        self.admin.check_bounds(layout, moves)?;
         self.warn_of_racks(layout, plan);
         if !manner.pace.dry_run {
             misfit(plan).map_or(Ok(()), Err)?;
