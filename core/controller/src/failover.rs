@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use chronik_model::config::BalanceMode;
-use chronik_model::load::{AllRates, LoadReport};
+use chronik_model::load::{AllRates, Disk, LoadReport};
 use chronik_model::{
     BrokerEpoch, ErrorCode, IntoBTree, Mono, NodeId, Now, Offset, TopicId, TopicPartition, mutant,
 };
@@ -198,6 +198,11 @@ impl Failover {
             self.loads.heard(now, image, report);
             self.queue.note_report(report.node_id);
         }
+    }
+
+    /// The disk of a broker that runs, if it has reported.
+    pub(crate) fn disk(&self, image: &MetadataImage, node_id: NodeId) -> Option<Disk> {
+        self.loads.disk(image, node_id)
     }
 
     /// The traffic of the partitions; `None` while it is too early to tell.

@@ -4,22 +4,28 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_model::rng::Rng;
 use chronik_model::{ErrorCode, IntoBTree, LeaderEpoch, NodeId, PartitionIndex, TopicId, mutant};
+use chronik_planner::{is_fuller, may_fill};
 
+use crate::controller::Context;
 use crate::image::{BrokerImage, MetadataImage, PartitionImage};
 use crate::record::{MetadataRecord, PartitionRecord};
 use crate::request::RequestError;
 
 /// Chooses replicas for `partitions` new partitions. Leaders go round robin over the brokers from
 /// a random start; followers follow at a distance that grows with each round, so that the load of
-/// a failed leader spreads. A rack gets a second replica only when all racks have one. Demoted brokers get replicas
+/// a failed leader spreads. A rack gets a second replica only when all racks have one. Within that rule, a disk that fills
+/// comes after those with more room. Demoted brokers get replicas
 /// only if there are too few others, fenced ones only if those are too few as well, and cordoned ones get none.
 pub(crate) fn place(
-    image: &MetadataImage,
+    context: &Context<'_>,
     rng: &mut Rng,
     partitions: i32,
     replication_factor: i16,
 ) -> Result<Vec<Vec<NodeId>>, RequestError> {
-    let replicas = usize::try_from(replication_factor).unwrap_or(0);
+    let (image, replicas) = (
+        context.image,
+        usize::try_from(replication_factor).unwrap_or(0),
+    );
     let needs_fenced = open_brokers(image).filter(|it| it.is_live()).count() < replicas
         && !mutant!(FencedBrokersNotPlaced);
     let is_fit = |it: &&BrokerImage| it.is_live() && image.demotion(it.node_id).is_none();
@@ -46,14 +52,12 @@ pub(crate) fn place(
         usize::try_from(rng.below(u64::try_from(brokers.len()).unwrap_or(1))).unwrap_or(0)
     };
     let (start, shift) = (random(rng), random(rng));
+    let fullness = fullness(context, &brokers);
     Ok((0..count)
         .map(|partition| {
             let distance = shift + partition / brokers.len().max(1);
-            spread(
-                image,
-                &round_robin(&brokers, start + partition, distance),
-                replicas,
-            )
+            let order = round_robin(&brokers, start + partition, distance);
+            spread(image, &order, &fullness, replicas)
         })
         .collect())
 }
@@ -68,6 +72,15 @@ pub(crate) fn open_brokers(image: &MetadataImage) -> impl Iterator<Item = &Broke
 fn in_rack(image: &MetadataImage, replicas: &[NodeId], broker: &BrokerImage) -> usize {
     let others = replicas.iter().filter_map(|node| image.broker(*node));
     others.filter(|other| other.rack == broker.rack).count()
+}
+
+/// The brokers whose disks fill, each with the number of those that have clearly more room.
+fn fullness(context: &Context<'_>, brokers: &[&BrokerImage]) -> BTreeMap<NodeId, usize> {
+    let disk = |id| Some((id, context.failover?.disk(context.image, id)?));
+    let disks = Vec::from_iter(brokers.iter().filter_map(|it| disk(it.node_id)));
+    let lower = |own| disks.iter().filter(|it| is_fuller(own, it.1)).count();
+    let filling = disks.iter().filter(|it| may_fill(it.1));
+    filling.map(|(id, own)| (*id, lower(*own))).into_btree()
 }
 
 /// The first broker of each rack, then the second of each, and so on.
@@ -92,13 +105,26 @@ fn round_robin<'a>(brokers: &[&'a BrokerImage], turn: usize, shift: usize) -> Ve
     order
 }
 
-/// Takes `count` brokers in their order, each from a rack that has the fewest so far.
-fn spread(image: &MetadataImage, order: &[&BrokerImage], count: usize) -> Vec<NodeId> {
+/// Takes `count` brokers in their order, each from a rack that has the fewest so far, and there of the least [`fullness`].
+/// The first of the order leads if it is among them: that takes no more of its disk.
+fn spread(
+    image: &MetadataImage,
+    order: &[&BrokerImage],
+    fullness: &BTreeMap<NodeId, usize>,
+    count: usize,
+) -> Vec<NodeId> {
+    let fullness = |it: &BrokerImage| fullness.get(&it.node_id).copied().unwrap_or(0);
     let mut replicas = Vec::with_capacity(count);
     for _ in 0..count {
         let free = order.iter().filter(|it| !replicas.contains(&it.node_id));
-        let next = free.min_by_key(|it| in_rack(image, &replicas, it));
+        let next = free.min_by_key(|it| (in_rack(image, &replicas, it), fullness(it)));
         replicas.push(next.expect("there are as many brokers as replicas").node_id);
+    }
+    if let Some(turn) = replicas
+        .iter()
+        .position(|id| order.first().is_some_and(|it| it.node_id == *id))
+    {
+        replicas.swap(0, turn);
     }
     replicas
 }

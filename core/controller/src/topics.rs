@@ -172,7 +172,7 @@ pub(crate) fn add_partitions<'a>(
     let (replicas, is_short) = first.map_or((1, false), |it| (it.target().len(), it.is_short));
     let assignments = match &request.assignments {
         None => place(
-            context.image,
+            context,
             rng,
             added,
             i16::try_from(replicas).unwrap_or(i16::MAX),

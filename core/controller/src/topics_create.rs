@@ -247,7 +247,7 @@ impl<'a> Batch<'a> {
                 .max(self.least_replicas(topic));
             replication_factor = replication_factor.min(i16::try_from(brokers).unwrap_or(i16::MAX));
         }
-        place(self.context.image, self.rng, partitions, replication_factor)
+        place(self.context, self.rng, partitions, replication_factor)
     }
 
     /// Cordons do not take a topic below its `min.insync.replicas`. Only a smaller cluster does.

@@ -24,10 +24,10 @@ use chronik_model::NodeId;
 use board::{Board, Role};
 pub use cluster::{Cluster, Node, Partition, State};
 pub use fit::{Forecast, Shortage};
-pub use relief::may_fill;
+pub use relief::{is_fuller, may_fill};
 
-/// Rounds of a balance. Nearly always the third finds nothing to do.
-const ROUNDS: usize = 6;
+/// Far more rounds than a balance needs.
+const ROUNDS: usize = 32;
 /// Steps of a plan that the controller makes by itself. It plans again when they are made.
 const OWN_STEPS: usize = 500;
 /// Such a plan chooses among so many partitions. It is made on the thread that runs Raft, so its time has a bound.

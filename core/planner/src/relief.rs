@@ -25,6 +25,16 @@ pub fn may_fill(disk: Disk) -> bool {
     used > FILLING * (used + disk.free_bytes() as f64)
 }
 
+/// Whether the node with the `first` disk fills, and the other is clearly lower.
+#[must_use]
+pub fn is_fuller(first: Disk, other: Disk) -> bool {
+    let level = |disk: Disk| {
+        let used = disk.used_bytes() as f64;
+        used / (used + disk.free_bytes() as f64).max(1.0)
+    };
+    may_fill(first) && level(other) <= level(first) - LEAST_GAP
+}
+
 /// Whether it runs, and is above the level with what it has now.
 pub(crate) fn is_high(node: &Tally) -> bool {
     node.state != State::Down && level(node, node.held_bytes) > FILLING

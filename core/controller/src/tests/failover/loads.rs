@@ -97,6 +97,26 @@ impl Bench {
 }
 
 #[test]
+fn new_partitions_avoid_a_disk_that_fills_while_others_have_room() {
+    let check = |room_mib, factor, expected: [(usize, usize); 4]| {
+        let mut bench = Bench::without_topic(&FOUR);
+        bench.reports_load(room_mib, 0);
+        bench.node.send(create(vec![topic("t", 12, factor)]));
+        bench.node.flush();
+        let all = || bench.node.published.partitions().map(|it| &it.1.replicas);
+        let found = FOUR.map(NodeId).map(|id| {
+            let replicas = all().filter(|it| it.contains(&id)).count();
+            (replicas, all().filter(|it| it[0] == id).count())
+        });
+        assert_eq!(found, expected, "{room_mib:?}");
+    };
+    check([500, 500, 500, 100], 3, [(12, 4), (12, 4), (12, 4), (0, 0)]);
+    check([500, 150, 150, 50], 3, [(12, 6), (12, 3), (12, 3), (0, 0)]);
+    check([500, 100, 100, 100], 4, [(12, 3); 4]);
+    check([100, 110, 120, 130], 1, [(3, 3); 4]);
+}
+
+#[test]
 fn p5_a_copy_waits_until_its_node_is_known_to_have_room() {
     let mut bench = Bench::of_four();
     bench.reports_load([500, 500, 500, 131], 100);
