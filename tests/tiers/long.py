@@ -33,10 +33,11 @@ def lints(shell: Shell) -> None:
 
 
 def unit(shell: Shell) -> None:
-    """`cargo test` as in the gate, with the slow tests and more crashes. Then the tests of the load generator."""
+    """`cargo test` as in the gate, with the slow tests and more crashes. Then the load generator and the planner."""
     settings = ("CHRONIK_TRACES=3", f"RUSTC_WORKSPACE_WRAPPER={LINTING_COMPILER}")
     shell.run("env", *settings, "cargo", "test", "--locked", "--quiet", *tools.ALL_BUT_BENCH, "--", "--include-ignored")
     shell.run("cargo", "test", "--locked", "--quiet", *tools.BENCH)
+    shell.run("cargo", "test", "--locked", "--quiet", "--release", "--package=chronik-planner-speed", "--", "--ignored")
 
 
 def build_simulations(shell: Shell) -> None:

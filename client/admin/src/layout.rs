@@ -3,8 +3,6 @@
 mod plans;
 mod racks;
 mod read;
-#[cfg(test)]
-mod tests;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use crate::board::{BYTES, Board, Load, Role, TRAFFIC};
-use crate::shares::Shares;
+use crate::shares::{DOUBT, KEPT, Shares};
 
 /// A node's count in a topic, and in all topics.
 type Counts = (i64, i64);
@@ -14,8 +14,8 @@ type Counts = (i64, i64);
 /// What a step has to meet.
 #[derive(Debug, Clone, Copy)]
 struct Bounds {
-    /// Neither node ends further from its share than this, unless it was.
-    deviation: f64,
+    /// It keeps the nodes even also if their deviations are off by the [doubt](DOUBT).
+    doubts: bool,
     /// The giver has more than the receiver by this many tenths of its count.
     tenths: i64,
     /// A replica is small even if it has so many times its load.
@@ -35,45 +35,35 @@ enum Way {
 
 /// Work begins only if it is clearly due, as in [`crate::loads`].
 const BEGIN: Bounds = Bounds {
-    deviation: 0.035,
+    doubts: true,
     tenths: 1,
     headroom: 1.5,
     way: Way::Any,
 };
 const END: Bounds = Bounds {
-    deviation: 0.055,
+    doubts: false,
     tenths: 0,
     headroom: 1.0,
     way: Way::Any,
 };
 
-/// Returns whether it has changed anything. A plan that `has_begun` goes on to the end, whether that is due or not.
+/// Takes each topic once, and returns whether it has changed anything. A plan that `has_begun` goes on to the end, whether that is due or not.
 pub(crate) fn even_out(board: &mut Board<'_>, roles: &[Role], has_begun: bool) -> bool {
     let (shares, steps_left) = (Shares::of(board), board.steps_left);
     let is_due = |role: &Role| {
         let mut topics = board.topics();
-        topics.any(|it| Topic::new(board, it, *role).is_due(board, &shares))
+        topics.any(|it| Topic::new(board, &shares, it, *role).is_due(board, &shares, BEGIN))
     };
     if !has_begun && !roles.iter().any(is_due) {
         return false;
     }
     for role in roles {
-        for way in [Way::Back, Way::Direct, Way::Any] {
+        for partitions in board.topics() {
             // That ends, as each step makes the counts more even.
-            while pass(board, &shares, *role, Bounds { way, ..END }) {}
+            while Topic::new(board, &shares, partitions.clone(), *role).even_out(board, &shares) {}
         }
     }
     board.steps_left < steps_left
-}
-
-fn pass(board: &mut Board<'_>, shares: &Shares, role: Role, bounds: Bounds) -> bool {
-    let mut has_changed = false;
-    for partitions in board.topics() {
-        let mut topic = Topic::new(board, partitions, role);
-        has_changed |= topic.even_out(board, shares, bounds)
-            || (bounds.way == Way::Any && topic.pass_lead_on(board, shares));
-    }
-    has_changed
 }
 
 struct Topic {
@@ -83,33 +73,62 @@ struct Topic {
     counts: Vec<i64>,
     /// Of the open nodes.
     mean: f64,
-    /// The lowest of the open nodes in each rack, and in all. They rule most steps out without a look at each node.
-    lowest: (Vec<Counts>, Counts),
+    /// The nodes of each rack that may get more, the lowest first. So the search for a receiver ends at the first that fits.
+    racks: Vec<Vec<(Counts, usize)>>,
+    /// Of all these. It rules most steps out.
+    lowest: Counts,
 }
 
 impl Topic {
-    fn new(board: &Board<'_>, partitions: Range<usize>, role: Role) -> Self {
+    fn new(board: &Board<'_>, shares: &Shares, partitions: Range<usize>, role: Role) -> Self {
         let counts = board.counts_in(partitions.clone(), role);
         let open = || board.racks.iter().flatten().map(|it| counts[*it]);
         let mut topic = Self {
             mean: open().sum::<i64>() as f64 / open().count().max(1) as f64,
             counts,
-            lowest: (Vec::new(), (0, 0)),
+            racks: Vec::new(),
+            lowest: (0, 0),
             partitions,
             role,
         };
-        topic.refresh(board);
+        let weights = topic
+            .partitions
+            .clone()
+            .map(|it| topic.weight(board, it, 1));
+        let least = weights.fold([f64::MAX; 2], |a, b| [a[0].min(b[0]), a[1].min(b[1])]);
+        let sorted = |nodes: &Vec<usize>| {
+            let mut all = Vec::from_iter(nodes.iter().map(|it| (topic.of(board, *it), *it)));
+            all.retain(|it| {
+                shares.is_negligible(least) || stays_even(board, shares, (it.1, least), END)
+            });
+            all.sort_unstable();
+            all
+        };
+        topic.racks = board.racks.iter().map(sorted).collect();
+        topic.find_lowest();
         topic
     }
 
-    fn is_due(&self, board: &Board<'_>, shares: &Shares) -> bool {
+    fn is_due(&self, board: &Board<'_>, shares: &Shares, bounds: Bounds) -> bool {
         self.partitions.clone().any(|index| {
             let mut positions = 0..self.role.among(board.target(index)).len();
-            positions.any(|it| self.receiver(board, shares, (index, it), BEGIN).is_some())
+            positions.any(|it| self.receiver(board, shares, (index, it), bounds).is_some())
         })
     }
 
-    fn even_out(&mut self, board: &mut Board<'_>, shares: &Shares, bounds: Bounds) -> bool {
+    /// Returns whether it has changed anything.
+    fn even_out(mut self, board: &mut Board<'_>, shares: &Shares) -> bool {
+        if !self.is_due(board, shares, END) {
+            return self.pass_lead_on(board, shares);
+        }
+        for way in [Way::Back, Way::Direct] {
+            while self.pass(board, shares, Bounds { way, ..END }) {}
+        }
+        self.pass(board, shares, END);
+        true
+    }
+
+    fn pass(&mut self, board: &mut Board<'_>, shares: &Shares, bounds: Bounds) -> bool {
         let mut has_changed = false;
         for index in self.partitions.clone() {
             // Clients notice a new leader, and no new follower.
@@ -117,15 +136,14 @@ impl Topic {
                 let Some(to) = self.receiver(board, shares, (index, position), bounds) else {
                     continue;
                 };
-                self.counts[board.target(index)[position]] -= 1;
-                self.counts[to] += 1;
+                self.count(board, board.target(index)[position], -1);
+                self.count(board, to, 1);
                 board.change(index, |target| {
                     match target.iter().position(|it| *it == to) {
                         Some(follower) => target.swap(position, follower),
                         None => target[position] = to,
                     }
                 });
-                self.refresh(board);
                 has_changed = true;
             }
         }
@@ -136,7 +154,13 @@ impl Topic {
     /// outdated afterwards.
     fn pass_lead_on(&self, board: &mut Board<'_>, shares: &Shares) -> bool {
         let most = self.counts.iter().copied().max().unwrap_or(0);
-        if self.role != Role::Leader || most < self.lowest.1.0 + 2 {
+        if self.role != Role::Leader
+            || board
+                .racks
+                .iter()
+                .flatten()
+                .all(|it| most < self.counts[*it] + 2)
+        {
             return false;
         }
         let mut steps = Vec::new();
@@ -178,6 +202,8 @@ impl Topic {
             let gain = |own: i64, other: i64| own - other - 1 - own / 10 * bounds.tenths;
             gain(own.0, other.0) > 0 || (own.0 > other.0 && gain(own.1, other.1) > 0)
         };
+        // Of the nodes in their order, this holds for the first ones.
+        let is_lower = |other: Counts| other < (own.0 - 1, own.1 - 1);
         let had_role = |node: usize| {
             let (before, id) = (board.partition(index).target, board.nodes[node].id);
             before.first() == Some(&id) || (self.role == Role::Replica && before.contains(&id))
@@ -192,44 +218,53 @@ impl Topic {
             Way::Direct => (self.counts[to] as f64) < self.mean,
             Way::Any => true,
         };
-        if !board.nodes[from].is_open() || !has_fewer(self.lowest.1) || !may_give() {
+        if !is_lower(self.lowest) || !board.nodes[from].is_open() || !may_give() {
             return None;
         }
-        let weight = match self.role {
-            Role::Replica => board.weight(index, position),
-            Role::Leader => board.lead_weight(index),
-        };
+        let weight = self.weight(board, index, position);
         let padded = weight.map(|it| it * bounds.headroom);
+        let is_negligible = shares.is_negligible(padded);
         let stays_even = |node: usize, load: Load| {
-            let (now, more) = (shares.deviation(board, node), shares.effect(node, load));
-            let holds =
-                |it: usize| (now[it] + more[it]).abs() <= now[it].abs().max(bounds.deviation);
-            shares.is_negligible(padded) || (holds(BYTES) && holds(TRAFFIC))
+            is_negligible || stays_even(board, shares, (node, load), bounds)
         };
         let may_go = shares.is_small(padded)
             && board.partition(index).leader.is_some()
             && stays_even(from, weight.map(|it| -it));
         may_go.then_some(())?;
-        let is_fit = |to: &&usize| {
-            has_fewer(self.of(board, **to)) && may_get(**to) && stays_even(**to, weight)
+        let is_fit = |(counts, to): &(Counts, usize)| {
+            has_fewer(*counts) && may_get(*to) && stays_even(*to, weight)
         };
-        let key = |to: &&usize| self.of(board, **to);
-        match self.role {
+        let best = match self.role {
             Role::Leader => {
-                let able = board.target(index).iter().filter(is_fit);
-                able.filter(|it| board.may_lead(index, **it))
-                    .min_by_key(key)
+                let all = board.target(index).iter();
+                let able = all.map(|it| (self.of(board, *it), *it)).filter(is_fit);
+                able.filter(|it| board.may_lead(index, it.1))
+                    .min_by_key(|it| it.0)
             }
             Role::Replica => {
-                let racks = board.racks.iter().enumerate().filter(|(rack, _)| {
-                    has_fewer(self.lowest.0[*rack]) && board.keeps_racks(index, from, *rack)
+                let firsts = self.racks.iter().enumerate().filter_map(|(rack, nodes)| {
+                    let mut lower = nodes
+                        .iter()
+                        .copied()
+                        .take_while(|it| is_lower(it.0))
+                        .peekable();
+                    lower
+                        .peek()
+                        .filter(|_| board.keeps_racks(index, from, rack))?;
+                    lower.find(|it| is_fit(it) && board.may_take(index, it.1))
                 });
-                let able = racks.flat_map(|it| it.1).filter(is_fit);
-                able.filter(|it| board.may_take(index, **it))
-                    .min_by_key(key)
+                firsts.min_by_key(|it| it.0)
             }
+        };
+        best.map(|it| it.1)
+    }
+
+    /// What a step moves.
+    fn weight(&self, board: &Board<'_>, index: usize, position: usize) -> Load {
+        match self.role {
+            Role::Replica => board.weight(index, position),
+            Role::Leader => board.lead_weight(index),
         }
-        .copied()
     }
 
     fn of(&self, board: &Board<'_>, node: usize) -> Counts {
@@ -237,16 +272,42 @@ impl Topic {
         (self.counts[node], all)
     }
 
-    fn refresh(&mut self, board: &Board<'_>) {
-        const NONE: Counts = (i64::MAX / 2, i64::MAX / 2);
-        let lower = |a: Counts, b: Counts| (a.0.min(b.0), a.1.min(b.1));
-        let mut racks = std::mem::take(&mut self.lowest.0);
-        racks.clear();
-        racks.extend((board.racks.iter()).map(|nodes| {
-            let counts = nodes.iter().map(|it| self.of(board, *it));
-            counts.fold(NONE, lower)
-        }));
-        let all = racks.iter().copied().fold(NONE, lower);
-        self.lowest = (racks, all);
+    /// An open node is about to have the role once more, or once less.
+    fn count(&mut self, board: &Board<'_>, node: usize, more: i64) {
+        let old = self.of(board, node);
+        let new = ((old.0 + more, old.1 + more), node);
+        let nodes = &mut self.racks[board.nodes[node].rack];
+        if let Ok(place) = nodes.binary_search(&(old, node)) {
+            nodes.remove(place);
+        }
+        nodes.insert(nodes.partition_point(|it| *it < new), new);
+        self.counts[node] += more;
+        self.find_lowest();
     }
+
+    fn find_lowest(&mut self) {
+        let firsts = self.racks.iter().filter_map(|it| Some(it.first()?.0));
+        self.lowest = firsts.min().unwrap_or((i64::MAX / 2, 0));
+    }
+}
+
+/// Whether a node that gets a load, or with a negative one loses it, ends within [`KEPT`] of its share or no further than it is.
+fn stays_even(
+    board: &Board<'_>,
+    shares: &Shares,
+    (node, load): (usize, Load),
+    bounds: Bounds,
+) -> bool {
+    let (now, more) = (shares.deviation(board, node), shares.effect(node, load));
+    // Little traffic has little noise.
+    let busy = shares.effect(node, board.nodes[node].load)[TRAFFIC].clamp(0.4, 1.0);
+    let doubt = match bounds.doubts {
+        true => [DOUBT[BYTES], DOUBT[TRAFFIC] * busy],
+        false => [0.0; 2],
+    };
+    let holds = |it: usize| {
+        let (ahead, step) = (now[it] * more[it].signum() + doubt[it], more[it].abs());
+        step <= 0.0 || ahead + step <= KEPT[it].max(step / 2.0)
+    };
+    holds(BYTES) && holds(TRAFFIC)
 }

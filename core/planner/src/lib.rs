@@ -72,7 +72,7 @@ pub fn plan(cluster: &Cluster<'_>, goal: Goal<'_>) -> Plan {
         Goal::Even => {
             (board.steps_left, board.most_candidates) = (OWN_STEPS, OWN_CANDIDATES);
             choice::spread_over_racks(&mut board);
-            loads::even_out(&mut board);
+            loads::even_out(&mut board, false);
         }
         Goal::Relieve => {
             board.steps_left = OWN_STEPS;
@@ -93,13 +93,12 @@ pub fn plan(cluster: &Cluster<'_>, goal: Goal<'_>) -> Plan {
 
 /// Small partitions go first, so that their bytes count when the large ones are chosen.
 fn balance(board: &mut Board<'_>) {
+    let has_begun = |board: &Board<'_>| board.steps_left < usize::MAX;
     choice::spread_over_racks(board);
-    let mut has_begun = counts::even_out(board, &[Role::Replica], false);
+    counts::even_out(board, &[Role::Replica], false);
     for _ in 0..ROUNDS {
-        let has_moved = loads::even_out(board);
-        has_begun |= has_moved;
-        let has_counted = counts::even_out(board, &[Role::Replica, Role::Leader], has_begun);
-        has_begun |= has_counted;
+        let has_moved = loads::even_out(board, has_begun(board));
+        let has_counted = counts::even_out(board, &[Role::Replica, Role::Leader], has_begun(board));
         if !has_moved && !has_counted {
             return;
         }

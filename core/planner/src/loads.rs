@@ -4,35 +4,39 @@
 //! is how much more the giver has than the receiver, in the mean of before and after. Steps with a wide gap come first, so that
 //! bytes go straight from the fullest nodes to the emptiest. A change of leader copies nothing, and comes before each of them.
 //!
-//! Work begins at a larger deviation than it ends at. So the next plan is empty, although traffic is never measured twice the same.
+//! Work begins at a larger deviation than it ends at. The difference is the [doubt](DOUBT) in a measurement.
 
 use crate::board::{BYTES, Board, Load, TRAFFIC};
-use crate::shares::Shares;
+use crate::shares::{DOUBT, KEPT, Shares};
 
 /// A step is due if one of its nodes deviates by more than `deviation`, and its gap is at least `gap`.
 #[derive(Debug, Clone, Copy)]
 struct Bounds {
-    deviation: f64,
+    deviation: Load,
     gap: f64,
 }
 
 const BEGIN: Bounds = Bounds {
-    deviation: 0.08,
+    deviation: [KEPT[BYTES] + DOUBT[BYTES], KEPT[TRAFFIC] + DOUBT[TRAFFIC]],
     gap: 0.04,
 };
+/// A plan that moves something anyway must not leave a node just short of [`BEGIN`].
+const GO_ON: Bounds = Bounds {
+    deviation: KEPT,
+    ..END
+};
 const END: Bounds = Bounds {
-    deviation: 0.03,
+    deviation: [0.03; 2],
     gap: 0.015,
 };
-/// A copy for the sake of traffic takes no node's bytes further from its share than this.
-const MOST_BYTE_DEVIATION: f64 = 0.06;
 /// Far more passes over the partitions than a plan needs.
 const MOST_PASSES: usize = 64;
 
 /// Returns whether there was anything to do.
-pub(crate) fn even_out(board: &mut Board<'_>) -> bool {
-    let mut search = Search::new(board);
-    if !search.is_due() {
+pub(crate) fn even_out(board: &mut Board<'_>, has_begun: bool) -> bool {
+    let bounds = if has_begun { GO_ON } else { BEGIN };
+    let mut search = Search::new(board, bounds);
+    if !search.is_due(bounds) {
         return false;
     }
     // Small partitions would otherwise move by the dozen for what one large one does.
@@ -52,22 +56,22 @@ struct Search<'a, 'b> {
     /// The lowest of the open nodes in each rack, and in all. They rule most steps out without a look at each node.
     lowest: (Vec<Load>, Load),
     /// The largest deviation of any node, up or down.
-    worst: f64,
+    worst: Load,
 }
 
 impl<'a, 'b> Search<'a, 'b> {
-    fn new(board: &'b mut Board<'a>) -> Self {
+    fn new(board: &'b mut Board<'a>, bounds: Bounds) -> Self {
         let mut search = Self {
             shares: Shares::of(board),
             order: Vec::new(),
             large: 0,
             deviations: vec![[0.0; 2]; board.nodes.len()],
             lowest: (vec![[0.0; 2]; board.racks.len()], [0.0; 2]),
-            worst: 0.0,
+            worst: [0.0; 2],
             board,
         };
         search.refresh();
-        if search.worst > BEGIN.deviation {
+        if !search.is_within(bounds) {
             let (board, shares) = (&*search.board, &search.shares);
             let mut sized = Vec::from_iter(board.partitions().filter_map(|it| {
                 let weight = board.weight(it, 0);
@@ -89,11 +93,16 @@ impl<'a, 'b> Search<'a, 'b> {
         search
     }
 
-    fn is_due(&self) -> bool {
+    fn is_within(&self, bounds: Bounds) -> bool {
+        self.worst[BYTES] <= bounds.deviation[BYTES]
+            && self.worst[TRAFFIC] <= bounds.deviation[TRAFFIC]
+    }
+
+    fn is_due(&self, bounds: Bounds) -> bool {
         self.order.iter().any(|index| {
             let mut positions = 0..self.board.target(*index).len();
-            self.next_leader(*index, BEGIN).is_some()
-                || positions.any(|it| self.receiver(*index, it, BEGIN).is_some())
+            self.next_leader(*index, bounds).is_some()
+                || positions.any(|it| self.receiver(*index, it, bounds).is_some())
         })
     }
 
@@ -125,7 +134,7 @@ impl<'a, 'b> Search<'a, 'b> {
     ) -> usize {
         let mut changed = 0;
         for next in 0..first {
-            if self.worst <= bounds.deviation || self.board.steps_left == 0 {
+            if self.is_within(bounds) || self.board.steps_left == 0 {
                 break;
             }
             changed += usize::from(step(self, self.order[next], bounds));
@@ -198,8 +207,9 @@ impl<'a, 'b> Search<'a, 'b> {
     /// The gap of a step, if it is due.
     fn gap(&self, weight: Load, from: usize, to: usize, bounds: Bounds) -> Option<f64> {
         let (giver, receiver) = (self.deviations[from], self.deviations[to]);
-        let is_uneven =
-            |kind: usize| weight[kind] > 0.0 && giver[kind].max(-receiver[kind]) > bounds.deviation;
+        let is_uneven = |kind: usize| {
+            weight[kind] > 0.0 && giver[kind].max(-receiver[kind]) > bounds.deviation[kind]
+        };
         if !is_uneven(BYTES) && !is_uneven(TRAFFIC) {
             return None;
         }
@@ -216,18 +226,18 @@ impl<'a, 'b> Search<'a, 'b> {
     fn spares_disks(&self, weight: Load, from: usize, to: usize) -> bool {
         let [giver, receiver] = [from, to].map(|it| self.deviations[it][BYTES]);
         let [taken, given] = [from, to].map(|it| self.shares.effect(it, weight)[BYTES]);
-        receiver + given <= giver.max(receiver).max(MOST_BYTE_DEVIATION)
-            && giver - taken >= giver.min(receiver).min(-MOST_BYTE_DEVIATION)
+        receiver + given <= giver.max(receiver).max(KEPT[BYTES])
+            && giver - taken >= giver.min(receiver).min(-KEPT[BYTES])
     }
 
     fn refresh(&mut self) {
         self.lowest.0.fill([f64::MAX; 2]);
-        (self.lowest.1, self.worst) = ([f64::MAX; 2], 0.0);
+        (self.lowest.1, self.worst) = ([f64::MAX; 2], [0.0; 2]);
         let lower = |a: Load, b: Load| [a[0].min(b[0]), a[1].min(b[1])];
         for (node, tally) in self.board.nodes.iter().enumerate() {
             let deviation = self.shares.deviation(self.board, node);
             self.deviations[node] = deviation;
-            self.worst = self.worst.max(deviation[0].abs().max(deviation[1].abs()));
+            self.worst = [BYTES, TRAFFIC].map(|it| self.worst[it].max(deviation[it].abs()));
             if tally.is_open() {
                 self.lowest.0[tally.rack] = lower(self.lowest.0[tally.rack], deviation);
                 self.lowest.1 = lower(self.lowest.1, deviation);

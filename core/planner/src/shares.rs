@@ -6,6 +6,10 @@
 use crate::board::{BYTES, Board, Load, TRAFFIC, Tally};
 use crate::relief::is_filling;
 
+/// A plan that has begun leaves no node further from its share, if it can help it.
+pub(crate) const KEPT: Load = [0.055, 0.035];
+/// The next plan may find a deviation so much larger, and is still empty: logs grow, and traffic is never measured twice the same.
+pub(crate) const DOUBT: Load = [0.025, 0.055];
 /// A smaller share counts as this large, so that nothing moves for a few bytes.
 const LEAST_SHARE: Load = [(32 << 20) as f64, 1e6];
 /// A replica is small up to this load, and up to a quarter of the mean.

@@ -184,6 +184,32 @@ fn small_partitions_stay_where_the_large_ones_make_the_numbers_even() {
 }
 
 #[test]
+fn a_second_balance_moves_nothing_whatever_the_noise_of_the_rates() {
+    for seed in 0..100 {
+        // Their partitions are small, so they go by numbers too.
+        let (mut sample, mut rng) = (Sample::drawn(seed, [5, 5, 1], 1_000), Rng::new(seed));
+        for held in &mut sample.partitions {
+            held.bytes /= 1_000;
+            (held.rates.written, held.rates.read) = (held.rates.written / 40, 0);
+        }
+        let first = sample.plan(Goal::Balance);
+        if first.moves.is_empty() {
+            continue;
+        }
+        sample.apply(&first);
+        for _ in 0..5 {
+            // A late report changes all rates of its leader, and each partition has noise of its own.
+            let (mut measured, late) = (sample.clone(), [(); 5].map(|()| 96 + rng.below(9)));
+            for held in &mut measured.partitions {
+                let percent = late[usize::try_from(held.replicas[0].0 - 1).unwrap()];
+                held.rates.written = held.rates.written * percent * (90 + rng.below(21)) / 10_000;
+            }
+            assert_eq!(text(&measured.plan(Goal::Balance)), "", "{seed} {late:?}");
+        }
+    }
+}
+
+#[test]
 fn a_larger_disk_gets_a_larger_share() {
     let mut sample = sample("aa", &[(&[1][..], 10); 60]);
     sample.nodes[1].2 *= 2;
