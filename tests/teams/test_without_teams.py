@@ -34,7 +34,7 @@ def test_at_the_limit_of_memory_only_the_prefix_with_the_most_gets_no_new_group(
 
     assert shared.commit("pay", "pay.new", "pay.t") == 0
     assert shared.commit("ads", "ads.job-7", "ads.t") == POLICY_VIOLATION
-    assert 'but only for groups like "ads.' in shared.run("doctor", status=3).stdout
+    assert 'but only for groups like "ads.job-*"' in shared.run("doctor", status=3).stdout
 
 
 def test_ids_without_digits_do_not_stop_another_prefix(request: pytest.FixtureRequest):
