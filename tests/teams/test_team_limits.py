@@ -22,10 +22,11 @@ from support.metrics import scrape
 from support.producing import deliver
 from support.reading import messages, without_errors
 from support.serving import scratch, serve
-from teams.shared import MIB, POLICY_VIOLATION, SETTINGS, USERS, Shared, login, team
+from teams.shared import MIB, POLICY_VIOLATION, SETTINGS, USERS, Shared, commit_frame, login, team
 
 pytestmark = pytest.mark.chronik_only
 
+NOT_COORDINATOR = 16
 TINY_BATCHES = 27_000 if os.environ.get("CHRONIK_PROFILE") == "full" else 2_000
 
 
@@ -243,7 +244,7 @@ def test_one_team_does_its_worst_and_another_sees_no_error(request: pytest.Fixtu
     assert work_until(done, shared) == 1
 
     assert set(groups) == {0, POLICY_VIOLATION} and all(20 < it <= 30 for it in served)
-    assert 50 <= shared.use_of("ads", "groups") <= 150 and 24 * MIB <= shared.use_of("ads", "bytes") < 30 * MIB
+    assert 50 <= shared.use_of("ads", "groups") <= 64 and 24 * MIB <= shared.use_of("ads", "bytes") < 30 * MIB
     assert shared.use_of("ads", "connections") == 30
     shared.run("cluster", "status", "--safe-to-stop", 1, "--wait", "60s")
 
@@ -268,6 +269,30 @@ def test_a_burst_to_many_partitions_ends_near_the_limit_and_one_below_it_loses_n
         assert set(deliver(pay, "pay.t", records)) == {0}
         read = lambda at=index: [it.value() for it in messages("", [TopicPartition("pay.t", at, -2)], **reader)]
         assert watch("the records", read, lambda it: len(it) >= len(values)) == values
+
+
+def test_a_burst_of_groups_ends_near_the_limit_and_one_below_it_sees_no_error(request: pytest.FixtureRequest):
+    shared = Shared.of_three(request, {})
+    teams = [team(name, limits={"groups": 40}) for name in ("ads", "pay")]
+    shared.apply(teams=teams, topics=[{"name": "ads.t"}, {"name": "pay.t"}])
+    for user in ("ads", "pay"):
+        assert shared.commit(user, f"{user}.first", f"{user}.t") == 0
+        shared.wait_for_use(user, "groups", 1)
+
+    def burst(user: str, count: int) -> list[int]:
+        """To all nodes at once. Returns the codes of the coordinators."""
+        frames = b"".join(commit_frame(f"{user}.job-{number}", f"{user}.t") for number in range(count))
+        connections = [shared.connect(login(user), 1, node)[0] for node in range(3)]
+        for connection in connections:
+            connection.sock.sendall(frames)
+        codes = [int.from_bytes(it.receive()[1][-2:]) for it in connections for _ in range(count)]
+        return [code for code in codes if code != NOT_COORDINATOR]
+
+    codes = burst("ads", 300)
+
+    # A tenth, and three groups for each coordinator.
+    assert set(codes) == {0, POLICY_VIOLATION} and 40 <= 1 + codes.count(0) <= 44 + 9
+    assert burst("pay", 39) == [0] * 39
 
 
 def test_a_member_sees_the_use_of_its_own_team(request: pytest.FixtureRequest):

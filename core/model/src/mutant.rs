@@ -241,6 +241,7 @@ mod chosen {
         ServedAfterFailedLogin: "a connection whose login has failed is served until it is closed",
         RemovedUserStays: "the removal of a user is acknowledged and has no effect",
         TeamForgetsOwnRequest: "the topics of one request are each held to their team's limit alone",
+        BurstOfGroupsUnbounded: "a shard takes all groups that are left to a team before the next count",
         SnapshotForgetsUsers: "a snapshot of the metadata leaves out the users",
         SnapshotForgetsAcls: "a snapshot of the metadata leaves out the ACLs",
         AllowBeatsDeny: "the first ACL that applies decides, even an ALLOW before a DENY",

@@ -1,8 +1,8 @@
 //! What teams have on a shard, and what they may add there.
 //!
 //! The host counts what all nodes have, and tells each shard what is left of a limit. The shard takes from that what it adds
-//! until the next count, so it refuses nobody below a limit. It may take only a small part of the bytes, as other shards do
-//! the same. Further batches wait for the next count.
+//! until the next count, so it refuses nobody below a limit. It may take only a small part, as other shards do
+//! the same. Further batches and new groups wait for the next count.
 
 use chronik_messages::{PartitionOp, ShardRequest};
 use chronik_model::config::Allowances;
@@ -38,7 +38,9 @@ impl Shard {
         for (prefix, old) in &mut self.replicas.allowances.0 {
             if let Some(new) = new.0.get(prefix) {
                 is_busy |= old.bytes > 0 && old.burst_bytes < new.burst_bytes / 2;
+                is_busy |= old.groups > 0 && old.burst_groups < new.burst_groups / 2;
                 old.burst_bytes = new.burst_bytes.min(new.bytes);
+                old.burst_groups = new.burst_groups.min(new.groups);
             }
         }
         if is_exact {
@@ -69,10 +71,11 @@ impl Shard {
         }
     }
 
-    /// Bytes in flight wait with their batches, so that their connections are not read meanwhile.
+    /// Bytes in flight wait with their batches, so that their connections are not read meanwhile. All requests for a new
+    /// group wait, so that none overtakes the one that creates it.
     #[expect(
         clippy::wildcard_enum_match_arm,
-        reason = "the others bring no records"
+        reason = "the others bring no records and no group"
     )]
     fn must_wait(&mut self, request: &ShardRequest) -> bool {
         let partition = match request {
@@ -83,6 +86,15 @@ impl Shard {
                 op: PartitionOp::Restore(_),
                 ..
             } => *partition,
+            ShardRequest::Group {
+                partition, request, ..
+            } => {
+                return request.group_id().is_some_and(|id| {
+                    let left = self.replicas.allowances.of(id);
+                    left.is_some_and(|it| it.burst_groups == 0 && it.groups > 0)
+                        && self.lacks_group(*partition, id)
+                });
+            }
             _ => return false,
         };
         let left = self.replicas.allowance_of(partition);

@@ -16,7 +16,7 @@ const CHECK: &str = "teams";
 const NOTE_MARK: u8 = b'T';
 /// How long [`TeamTally::allowances`] waits for all nodes to count by the same metadata.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Between two counts, all shards together take one part in so many of a limit of bytes.
+/// Between two counts, all shards together take one part in so many of a limit.
 const BURST_SHARE: u64 = 32;
 
 /// What `team list` gets.
@@ -228,11 +228,12 @@ impl TeamTally {
             };
             let bytes = left(TeamLimit::Bytes, |it| it.bytes);
             let groups = left(TeamLimit::Groups, |it| it.groups);
-            let limit = team.limit(TeamLimit::Bytes);
+            let burst = |limit| team.limit(limit).unwrap_or(u64::MAX) / BURST_SHARE / shards + 1;
             let allowance = Allowance {
                 bytes: bytes.unwrap_or(u64::MAX),
-                burst_bytes: limit.unwrap_or(u64::MAX) / BURST_SHARE / shards + 1,
+                burst_bytes: burst(TeamLimit::Bytes),
                 groups: groups.unwrap_or(u64::MAX),
+                burst_groups: burst(TeamLimit::Groups),
             };
             bytes
                 .or(groups)

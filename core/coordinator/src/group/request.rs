@@ -68,7 +68,8 @@ pub enum GroupRequest {
 
 impl GroupRequest {
     /// The group, unless all are asked for.
-    pub(crate) fn group_id(&self) -> Option<&str> {
+    #[must_use]
+    pub fn group_id(&self) -> Option<&str> {
         let group_id = match self {
             Self::Join(request) => &request.group_id,
             Self::Sync(request) => &request.group_id,

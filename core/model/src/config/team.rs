@@ -51,6 +51,8 @@ pub struct Allowance {
     pub burst_bytes: u64,
     /// Of [`TeamLimit::Groups`].
     pub groups: u64,
+    /// What the shard may take of these until the next count.
+    pub burst_groups: u64,
 }
 
 impl Teams {

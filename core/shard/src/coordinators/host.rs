@@ -109,13 +109,16 @@ impl<C: Kind> Host<C> {
                 let founded = self.founded_by(slot, &request, cx.replicas);
                 let allowance = founded
                     .as_ref()
-                    .and_then(|it| cx.replicas.allowances.of(it));
+                    .and_then(|it| cx.replicas.allowances.of(it).copied());
                 if allowance.is_some_and(|it| it.groups == 0) {
                     let refusal = PartitionAnswer::Failed(ErrorCode::PolicyViolation);
                     return cx.out.answer(asker, refusal);
                 }
                 let added_bytes = self.get_mut(slot).machine.added_bytes(&request);
-                if !cx.replicas.growth.take(added_bytes) {
+                // A team's part can be used up while the transaction of a commit is verified.
+                if allowance.is_some_and(|it| it.burst_groups == 0)
+                    || !cx.replicas.growth.take(added_bytes)
+                {
                     // Clients repeat the request, and the next count decides it.
                     let error = ErrorCode::CoordinatorLoadInProgress;
                     return cx.out.answer(asker, PartitionAnswer::Failed(error));
@@ -143,7 +146,8 @@ impl<C: Kind> Host<C> {
                 if let Some(id) = founded.filter(|it| self.get_mut(slot).machine.has_group(it))
                     && let Some(allowance) = cx.replicas.allowances.of(&id)
                 {
-                    allowance.groups = allowance.groups.saturating_sub(1);
+                    allowance.groups -= 1;
+                    allowance.burst_groups -= u64::from(!mutant!(BurstOfGroupsUnbounded));
                 }
             }
             Err(error) => cx.out.answer(asker, PartitionAnswer::Failed(error)),

@@ -23,7 +23,7 @@ use crate::hub::Hub;
 const PAUSE_FACTOR: u32 = 50;
 const MIN_PAUSE: Duration = Duration::from_millis(200);
 const MAX_PAUSE: Duration = Duration::from_secs(5);
-/// The same while batches would have to wait for a later count.
+/// The same while requests would have to wait for a later count.
 const BUSY_PAUSE_FACTOR: u32 = 5;
 const MIN_BUSY_PAUSE: Duration = Duration::from_millis(10);
 /// A note that says nothing new is sent again after this time, as it may have been lost.

@@ -9,7 +9,7 @@ use chronik_status::lag::Ahead;
 use chronik_storage::LogSlot;
 
 use crate::Shard;
-use crate::coordinators::State;
+use crate::coordinators::{Kind, State};
 use crate::replicas::Replicas;
 
 /// How far somebody got through the groups of a shard; see [`Shard::group_status`].
@@ -45,6 +45,13 @@ impl Shard {
             ids.take_while(|id| id.starts_with(prefix))
         });
         ids.count() as u64
+    }
+
+    /// Whether a partition has its coordinator here, and that has no group with this id.
+    pub(crate) fn lacks_group(&self, partition: TopicPartition, id: &str) -> bool {
+        let slot = self.replicas.led_slot(partition);
+        let hosted = slot.and_then(|it| self.coordinators.groups.hosted.get(&it));
+        hosted.is_some_and(|it| !it.machine.has_group(id))
     }
 
     /// The next groups of the coordinators that answer: about as many as have `most` offsets and

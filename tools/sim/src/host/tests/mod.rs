@@ -22,6 +22,7 @@ mod replay;
 mod retention;
 mod segment_failure;
 mod snapshots;
+mod teams;
 mod topics;
 mod transactional_writes;
 

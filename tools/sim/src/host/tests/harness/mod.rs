@@ -6,6 +6,7 @@ pub(crate) mod ledger;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use chronik_model::config::Allowances;
 use chronik_model::rng::Rng;
 use chronik_model::{LogId, Mono, Now};
 use chronik_node::{
@@ -326,6 +327,18 @@ impl Sim {
         self.on_node(|node, stage, moment| {
             for shard in 0..node.shard_count() {
                 node.step_shard(stage, moment, shard, ShardInput::Flush);
+            }
+        });
+    }
+
+    /// Shards hear what teams may add, as after a count of the server.
+    pub(crate) fn allow(&mut self, allowances: &Allowances) {
+        self.on_node(|node, stage, moment| {
+            for shard in 0..node.shard_count() {
+                if node.shards[usize::from(shard)].set_allowances(allowances, true) {
+                    node.step_shard(stage, moment, shard, ShardInput::Requests(Vec::new()));
+                    node.step_shard(stage, moment, shard, ShardInput::EndTurn);
+                }
             }
         });
     }
