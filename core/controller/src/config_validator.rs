@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use chronik_model::config::{
-    BrokerConfig, ConfigKey, ConfigType, Layers, RegistrySettings, TopicConfig, TopicTiering,
-    UpdateScope, broker_key, check_dynamic_update, check_live_values, check_topic_update,
-    group_key, is_one_for_a_cluster, max_request_bytes, process_key, subscription_key, topic_key,
-    topic_value, validate_group, validate_topic,
+    BrokerConfig, ConfigKey, ConfigType, Layers, RegistrySettings, StagingSettings, TopicConfig,
+    TopicTiering, UpdateScope, broker_key, check_dynamic_update, check_live_values,
+    check_topic_update, group_key, is_one_for_a_cluster, max_request_bytes, process_key,
+    subscription_key, topic_key, topic_value, validate_group, validate_topic,
 };
 use chronik_model::usage::{PARTITIONS_SHARE, REPLICA_BYTES, STATE_LIMIT_KEY};
 use chronik_model::{ErrorCode, Level, NodeId};
@@ -148,6 +148,13 @@ impl ConfigValidator for RegistryValidator {
         if tiers && !BrokerConfig::resolve(&self.layers()).remote.has_bucket {
             return Err(format!(
                 "{key} can not be true: tiered storage is not set up. Set chronik.remote.url on all nodes"
+            ));
+        }
+        let stages = key == StagingSettings::TOPIC_KEY && value.trim().eq_ignore_ascii_case("true");
+        if stages && !BrokerConfig::resolve(&self.layers()).staging.has_bucket {
+            let url = StagingSettings::URL_KEY;
+            return Err(format!(
+                "{key} can not be true: staging is not set up. Set {url} on all nodes"
             ));
         }
         self.check_batches(key, value)

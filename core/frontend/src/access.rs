@@ -4,11 +4,12 @@
 //! receiving node takes the connection for that client's. Only a principal with ClusterAction may introduce anybody.
 //!
 //! ```text
-//! request header v1 with key 10020, version 0 | principal's type | its name | host | groups     compact; no answer
+//! request header v1 with key 10020, version 0 | principal's type | its name | host | groups | distance | rack
 //! ```
 //!
-//! The groups are an int32 count, which is -1 if they are unknown, and their names. Both are left out if there are none. A node of 0.4.0
-//! stops reading before them. So they are sent at every level: a tunnel that outlasts the raise must have them.
+//! Its strings are compact, and it has no answer. The groups are an int32 count, which is -1 if they are unknown, and their names.
+//! The distance (int8) is the client's from the forwarding node, and the rack is that node's, or empty. A node of 0.4.0 sends
+//! and reads nothing behind the host. So the rest is sent at every level: a tunnel that outlasts the raise must have it.
 
 use std::sync::Arc;
 
@@ -23,6 +24,7 @@ use chronik_security::groups::Groups;
 
 use super::{CloseReason, Connection, Environment};
 use crate::api::Context;
+use crate::racks::{Distance, Origin};
 
 /// The API key of an introduction.
 pub(super) const INTRODUCTION: i16 = 10_020;
@@ -52,10 +54,10 @@ impl Context<'_> {
     }
 }
 
-/// The first frame of a tunnel. There is none where nobody has a name and nobody is checked.
-pub(super) fn introduction(env: &Environment, client: &Client) -> Option<Bytes> {
-    let is_nobody = env.view.authorizer.is_none() && client.principal == Principal::ANONYMOUS;
-    if is_nobody || mutant!(TunnelNotIntroduced) {
+/// The first frame of a tunnel.
+pub(super) fn introduction(env: &Environment, connection: &Connection) -> Option<Bytes> {
+    let client = &connection.client;
+    if mutant!(TunnelNotIntroduced) {
         return None;
     }
     let header = RequestHeader {
@@ -70,14 +72,14 @@ pub(super) fn introduction(env: &Environment, client: &Client) -> Option<Bytes> 
     writer.string(&client.principal.kind);
     writer.string(&client.principal.name);
     writer.string(&client.host);
-    if client.groups != Groups::None {
-        let names = client.groups.names();
-        writer.i32(match client.groups {
-            Groups::Unknown => -1,
-            Groups::None | Groups::Of(_) => i32::try_from(names.len()).unwrap_or(-1),
-        });
-        names.iter().for_each(|name| writer.string(name));
-    }
+    let names = client.groups.names();
+    writer.i32(match client.groups {
+        Groups::Unknown => -1,
+        Groups::None | Groups::Of(_) => i32::try_from(names.len()).unwrap_or(-1),
+    });
+    names.iter().for_each(|name| writer.string(name));
+    writer.i8(connection.origin.client as i8);
+    writer.string(env.view.broker.rack.as_deref().unwrap_or_default());
     seal_frame(&mut frame, 0).expect("a name is far below 2 GiB");
     Some(frame.freeze())
 }
@@ -99,7 +101,7 @@ pub(super) fn take_introduction(
     let client = if !is_tunnel {
         Err("only the listener for brokers takes forwarded requests".to_owned())
     } else if env.context(now, node, None).acts_as_node() {
-        introduced(node, body).map_err(|error| error.to_string())
+        introduced(env, node, body).map_err(|error| error.to_string())
     } else {
         let principal = &node.principal;
         Err(format!(
@@ -107,28 +109,49 @@ pub(super) fn take_introduction(
         ))
     };
     connection.barrier = client.is_err();
-    connection.client = Arc::new(client.map_err(CloseReason::Malformed)?);
+    let (client, origin) = client.map_err(CloseReason::Malformed)?;
+    (connection.client, connection.origin) = (Arc::new(client), origin);
     connection.is_introduced = true;
     connection.traffic.exempt();
     Ok(())
 }
 
-fn introduced(node: &Client, body: &Bytes) -> Result<Client, WireError> {
+fn introduced(
+    env: &Environment,
+    node: &Client,
+    body: &Bytes,
+) -> Result<(Client, Origin), WireError> {
     let mut reader = Reader::new(body, true);
-    let mut client = node.clone();
-    client.principal = Principal {
-        kind: reader.string()?.to_owned().into(),
-        name: reader.string()?.to_owned().into(),
-    };
-    client.host = reader.string()?.into();
-    client.groups = match reader.remaining() {
-        0 => Groups::None,
-        _ => match reader.i32()? {
-            ..0 => Groups::Unknown,
-            count => Groups::of(Result::<Vec<_>, _>::from_iter(
-                (0..count).map(|_| reader.string()),
-            )?),
+    let mut client = Client {
+        principal: Principal {
+            kind: reader.string()?.to_owned().into(),
+            name: reader.string()?.to_owned().into(),
         },
+        host: reader.string()?.into(),
+        groups: Groups::None,
+        // A tunnel's requests go where they are sent.
+        rack: None,
+        ..node.clone()
     };
-    Ok(client)
+    if reader.remaining() == 0 {
+        return Ok((client, Origin::default()));
+    }
+    client.groups = match reader.i32()? {
+        ..0 => Groups::Unknown,
+        0 => Groups::None,
+        count => Groups::of(Result::<Vec<_>, _>::from_iter(
+            (0..count).map(|_| reader.string()),
+        )?),
+    };
+    let (distance, rack) = (reader.i8()?, reader.string()?);
+    let own = env.view.broker.rack.as_deref();
+    let origin = Origin {
+        client: match distance {
+            0 => Distance::Near,
+            1 => Distance::Far,
+            _ => Distance::Unknown,
+        },
+        is_far_tunnel: own.is_some_and(|own| !rack.is_empty() && rack != own),
+    };
+    Ok((client, origin))
 }

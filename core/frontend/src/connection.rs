@@ -9,6 +9,7 @@ use chronik_model::{Mono, mutant};
 use chronik_telemetry::{Traffic, UserConnection};
 
 use super::api::share_group_heartbeat::Heartbeats;
+use super::dispatch::is_produce;
 use super::fetch::share::Lent;
 use super::fetch::{FetchSlot, FollowerSession};
 use super::intake::{Admission, SMALL_REQUEST_BYTES};
@@ -16,7 +17,9 @@ use super::leader_hints::LeaderHints;
 use super::logins::LoginState;
 use super::produce::{Inflow, SocketWait};
 use super::quotas::Meter;
+use super::racks::{Greeting, Origin};
 use super::slots::Slot;
+use super::staging::Held;
 use super::telemetry::Reporter;
 
 /// A connection of which so much is answered, and can not be told yet, hands in no more requests.
@@ -37,13 +40,20 @@ pub(crate) struct Connection {
     pub(super) is_introduced: bool,
     /// It came in on a forwarding listener.
     pub(super) forwards: bool,
+    /// Its client has taken this node for the leader of a staged topic, so its Produce requests may be forwarded too.
+    pub(super) is_routed: bool,
+    /// Set by its first request.
+    pub(super) greeting: Option<Greeting>,
+    pub(super) origin: Origin,
+    /// Produce requests that wait for the staging bucket, or behind one that does. They come before the backlog.
+    pub(super) held: Held,
     /// A request waits for the controller or for other nodes: later ones go to the backlog.
     pub(super) barrier: bool,
     /// The barrier is a Produce request that waits for schema validation.
     pub(super) awaits_schemas: bool,
     /// The first frame of the backlog was looked at before, and has waited for other brokers.
     pub(super) has_waited: bool,
-    /// Frames that arrived behind a barrier.
+    /// Frames that arrived behind a barrier, or that can not be held.
     pub(super) backlog: VecDeque<Bytes>,
     /// The timer for Produce requests: its deadline, and the number of the request that set it.
     pub(super) produce_timer: Option<(Mono, u64)>,
@@ -90,6 +100,10 @@ impl Connection {
             is_of_node: false,
             is_introduced: false,
             forwards,
+            is_routed: false,
+            greeting: None,
+            origin: Origin::default(),
+            held: Held::default(),
             barrier: false,
             awaits_schemas: false,
             has_waited: false,
@@ -115,6 +129,25 @@ impl Connection {
             first: 0,
             paused: false,
         }
+    }
+
+    /// Whether any of its requests may be forwarded.
+    #[inline]
+    pub(super) const fn uses_tunnels(&self) -> bool {
+        self.forwards || self.is_routed
+    }
+
+    /// Whether this request may begin once it is the next. It may depend on a barrier, as a Produce does on the creation of
+    /// its topic. Only a Produce can be held behind others.
+    #[inline]
+    pub(super) fn may_begin(&self, frame: &[u8]) -> bool {
+        !self.barrier && (self.held.is_empty() || is_produce(frame))
+    }
+
+    /// The first frame of the backlog, if it may begin.
+    pub(super) fn take_from_backlog(&mut self) -> Option<Bytes> {
+        self.backlog.front().filter(|it| self.may_begin(it))?;
+        self.backlog.pop_front()
     }
 
     /// Later requests go to the backlog, until the frontend lowers the barrier.
@@ -228,7 +261,7 @@ impl Connection {
 
     /// Whether every request is answered.
     pub(super) fn is_idle(&self) -> bool {
-        self.slots.is_empty() && self.backlog.is_empty()
+        self.slots.is_empty() && self.backlog.is_empty() && self.held.is_empty()
     }
 
     pub(super) fn accepts(&mut self, limit: usize) -> bool {
@@ -243,7 +276,9 @@ impl Connection {
 
     pub(super) fn has_room(&self, limit: usize) -> bool {
         // A backlog of forwarded fetches would be answered whether or not the client reads.
-        !(self.barrier && (self.forwards || self.awaits_schemas))
+        !(self.barrier && (self.uses_tunnels() || self.awaits_schemas))
+            // The end of a producer with `acks=0` must not be read while its requests are in the backlog.
+            && (self.held.is_empty() || (self.backlog.is_empty() && !self.held.is_full()))
             // No window counts the backlog.
             && self.backlog.back().is_none_or(|it| it.len() <= SMALL_REQUEST_BYTES)
             && self.slots.len() + self.backlog.len() < limit + self.overtaken.min(MAX_OVERTAKEN)

@@ -37,32 +37,63 @@ impl Frontend {
             // The frame was read before the connection was closed.
             return;
         };
-        if connection.barrier {
-            // This request may depend on the one in flight, as a Produce does on the creation of its topic.
+        let is_behind = !connection.held.is_empty() && !connection.backlog.is_empty();
+        if is_behind || !connection.may_begin(&frame) {
             connection.backlog.push_back(frame);
             return;
         }
-        if !connection.socket_wait.lets_pass(&frame) {
+        self.begin(now, id, &frame, out);
+    }
+
+    /// Takes a request whose turn it is, or that may be held behind others.
+    fn begin(&mut self, now: Now, id: ConnectionId, frame: &Bytes, out: &mut Vec<FrontendOutput>) {
+        let connection = self.connections.of_request(id);
+        if !connection.socket_wait.lets_pass(frame) {
             return self.intake.close_soon(now.mono, id);
         }
-        let (forwards, has_waited) = (connection.forwards, connection.has_waited);
-        // Nothing sees a frame before authentication does. Quotas come last, so that a Produce which is put back counts once.
+        if connection.greeting.is_none() {
+            self.racks.greet(connection, frame);
+        }
+        let may_hold = self.env.view.stages() || !connection.held.is_empty();
+        // Nothing serves a frame before authentication has seen it.
         if let Some(login) = &connection.login
-            && !login.server.lets_pass(now.mono, &frame)
-            && self.authenticate(now, id, &frame, out).is_break()
+            && !login.server.lets_pass(now.mono, frame)
+            && self.authenticate(now, id, frame, out).is_break()
         {
             return;
         }
-        let (view, connections) = (&self.env.view, &mut self.connections);
-        if forwards && self.forwarding.hold_produce(view, connections, id, &frame) {
+        if may_hold && self.hold(now, id, frame, out) {
             return;
         }
-        if self.throttles.is_on && !has_waited {
-            let connection = self.connections.of_request(id);
-            self.throttles
-                .count_request(now, &self.env, connection, &frame);
+        if is_produce(frame) && self.awaits_forwarded(id) {
+            return self.connections.of_request(id).put_back(frame);
         }
-        if let Err(reason) = self.request(now, id, &frame, forwards, out) {
+        self.serve(now, id, frame, out);
+    }
+
+    /// Whether the next Produce has to wait for the answers to forwarded ones. Its barrier is lowered when they are in.
+    #[inline]
+    fn awaits_forwarded(&mut self, id: ConnectionId) -> bool {
+        let (view, connections) = (&self.env.view, &mut self.connections);
+        connections.of_request(id).uses_tunnels()
+            && self.forwarding.holds_produce(view, connections, id)
+    }
+
+    /// Handles a request that waits for nothing any more. Quotas come only here, so that each counts once.
+    #[inline]
+    pub(super) fn serve(
+        &mut self,
+        now: Now,
+        id: ConnectionId,
+        frame: &Bytes,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let connection = self.connections.of_request(id);
+        let forwards = connection.forwards || (connection.is_routed && is_produce(frame));
+        if self.throttles.is_on && !connection.has_waited {
+            (self.throttles).count_request(now, &self.env, connection, frame);
+        }
+        if let Err(reason) = self.request(now, id, frame, forwards, out) {
             self.observations.push(Observation::Malformed);
             out.push(FrontendOutput::Close(id, reason));
         }
@@ -150,7 +181,7 @@ impl Frontend {
                 header.api_version
             ))
         };
-        if forwards {
+        if forwards || (self.env.view.stages() && self.stands_in_for(id, row.key, &header)) {
             let ticket = self.connections.next_ticket(id);
             let forwarded = self.lend(now, out, |cx, _, forwarding| {
                 forwarding.request(cx, id, frame, &request, row.answerer)
@@ -181,6 +212,28 @@ impl Frontend {
             }
         };
         handled.map_err(failed)
+    }
+
+    /// Whether a request may be for partitions whose leader this node was shown as, and needs the true one (rule Z10).
+    fn stands_in_for(&mut self, id: ConnectionId, key: ApiKey, header: &RequestHeader<'_>) -> bool {
+        const OF_LEADERS: [ApiKey; 5] = [
+            ApiKey::ListOffsets,
+            ApiKey::OffsetForLeaderEpoch,
+            ApiKey::DeleteRecords,
+            ApiKey::DescribeProducers,
+            ApiKey::WriteTxnMarkers,
+        ];
+        let connection = self.connections.of_request(id);
+        let stands_in = match key == ApiKey::Fetch {
+            true => self.forwarding.has_referred(id),
+            false => {
+                OF_LEADERS.contains(&key)
+                    && !is_call(header)
+                    && self.env.may_stand_in(&connection.client)
+            }
+        };
+        connection.is_routed |= stands_in;
+        stands_in
     }
 
     /// The context of a new request, with what its connection is told of leaders.
@@ -418,14 +471,33 @@ impl Frontend {
             );
             connection.barrier = false;
         }
-        while let Some(connection) = self.connections.get(id)
-            && !connection.barrier
-            && let Some(frame) = connection.backlog.pop_front()
-        {
-            self.frame(now, id, frame, out);
+        self.work_off(now, id, out);
+    }
+
+    /// Handles the held requests of a connection that are released, and then its backlog, as far as each may go on.
+    ///
+    /// Held requests stop at a full window as unread ones do. So a large object reaches the shards in pieces.
+    pub(super) fn work_off(&mut self, now: Now, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
+        while let Some(connection) = self.connections.get(id) {
+            let may_release = !connection.barrier && !connection.inflow.is_paused();
+            if may_release && connection.held.is_due() {
+                match self.awaits_forwarded(id) {
+                    true => self.connections.of_request(id).raise_barrier(),
+                    false => self.release_first(now, id, out),
+                }
+            } else if let Some(frame) = connection.take_from_backlog() {
+                self.begin(now, id, &frame, out);
+            } else {
+                break;
+            }
         }
         self.connections.look_at(id);
     }
+}
+
+#[inline]
+pub(crate) fn is_produce(frame: &[u8]) -> bool {
+    frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
 }
 
 fn malformed(error: &dyn std::fmt::Display) -> CloseReason {

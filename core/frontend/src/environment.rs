@@ -49,12 +49,28 @@ impl Environment {
 
     /// The cluster as this client sees it.
     #[inline]
-    pub(crate) fn addresses(&self, client: &Client) -> Addresses<'_> {
+    pub(crate) fn addresses<'a>(&'a self, client: &'a Client) -> Addresses<'a> {
+        self.addresses_in(client.listener, client.rack.as_deref())
+    }
+
+    /// The same for a client of this listener, in this rack.
+    #[inline]
+    pub(crate) fn addresses_in<'a>(
+        &'a self,
+        listener: usize,
+        rack: Option<&'a str>,
+    ) -> Addresses<'a> {
         Addresses {
             view: &self.view,
             identity: &self.config.identity,
-            listener: client.listener,
+            listener,
+            rack,
         }
+    }
+
+    /// Whether this node may have been shown to the client as the leader of partitions that it follows, and can act as that.
+    pub(crate) fn may_stand_in(&self, client: &Client) -> bool {
+        self.view.stages() && client.rack.is_some() && !self.view.is_cut_off
     }
 
     /// Whether a client may be another broker: it came in on the listener for brokers. A cluster without a listener of

@@ -26,6 +26,7 @@ use chronik_messages::{
     ShardId, ShardRequest, Ticket,
 };
 use chronik_model::rights::Operation::Read;
+use chronik_model::staging::RackBytes;
 use chronik_model::{BrokerEpoch, ErrorCode, Mono, NodeId, Now, TopicPartition};
 use chronik_protocol::ApiKey;
 use chronik_protocol::api_key::is_flexible;
@@ -163,9 +164,7 @@ impl Frontend {
         let (opened, changes) = match self.open_session(now, id, &fetch, request.version) {
             Ok(opened) => opened,
             Err(error) => {
-                let (version, correlation_id) = (request.version, request.correlation_id);
-                let writer = FetchResponseWriter::new(version, correlation_id, 0, error, 0, 0);
-                let reply = interleave(&writer.finish(&[])?, std::iter::empty());
+                let reply = refusal(request.version, request.correlation_id, error)?;
                 self.connections.push(id, Slot::Ready(reply));
                 return Ok(());
             }
@@ -254,7 +253,7 @@ impl Frontend {
         if is_impostor {
             (fetch.replica_id, fetch.session_epoch) = (NodeId(-1), -1);
         }
-        if is_impostor || self.forwards(id) {
+        if is_impostor || self.connections.of_request(id).forwards {
             fetch.session_id = 0;
             if fetch.session_epoch == 0 {
                 fetch.session_epoch = -1;
@@ -456,22 +455,46 @@ impl Frontend {
         if let Some(deadline) = slot.deadline {
             self.timers.disarm(deadline, ticket);
         }
-        let failed = slot.found.iter().flatten().any(|it| !it.error.is_none());
-        if slot.replica.is_none() {
-            self.observations.push(Observation::Fetched {
-                bytes: slot.bytes() as u64,
-                failed,
-            });
-        }
-        if failed && slot.replica.is_none() {
-            let parts = slot.wanted.iter().zip(slot.found.iter().flatten());
-            let refused = parts.filter(|(_, found)| found.error == ErrorCode::NotLeaderOrFollower);
-            let refused: Vec<_> = refused.filter_map(|(it, _)| it.partition).collect();
-            let hints = &mut self.connections.of_request(ticket.connection).hints;
-            hints.note_refusals(now, &self.env.view, &refused);
-        }
-        let reply = self.encode_fetch(ticket.connection, *slot);
+        let is_referred =
+            slot.replica.is_none() && self.note_fetched(now, ticket.connection, &slot);
+        // Its consumer then names all partitions, so that its next Fetch can be forwarded.
+        let reply = match is_referred && slot.incremental {
+            true => refusal(
+                slot.version,
+                slot.correlation_id,
+                ErrorCode::InvalidFetchSessionEpoch,
+            ),
+            false => self.encode_fetch(ticket.connection, *slot),
+        };
         self.connections.fill(ticket, reply, out);
+    }
+
+    /// Counts the answer to a consumer, and notes what it is refused. Returns whether the leader has to be asked for a
+    /// partition in whose place this node stands: only that can say whether an offset is out of range (rule Z10).
+    fn note_fetched(&mut self, now: Now, id: ConnectionId, slot: &FetchSlot) -> bool {
+        let connection = self.connections.of_request(id);
+        let (mut failed, mut refused) = (false, Vec::new());
+        for (wanted, found) in slot.wanted.iter().zip(slot.found.iter().flatten()) {
+            failed |= !found.error.is_none();
+            let Some(partition) = wanted.partition else {
+                continue;
+            };
+            let (what, bytes) = ((partition.topic_id, RackBytes::Consumed), found.bytes);
+            (self.racks).count_batch(now.mono, connection.origin, what, (bytes, bytes));
+            refused.extend((found.error == ErrorCode::NotLeaderOrFollower).then_some(partition));
+        }
+        let bytes = slot.bytes() as u64;
+        self.observations
+            .push(Observation::Fetched { bytes, failed });
+        if refused.is_empty() {
+            return false;
+        }
+        connection
+            .hints
+            .note_refusals(now, &self.env.view, &refused);
+        refused.retain(|it| self.env.view.stands_in(*it));
+        refused.iter().for_each(|it| self.forwarding.refer(id, *it));
+        !refused.is_empty()
     }
 
     fn encode_fetch(
@@ -527,6 +550,16 @@ impl Frontend {
         let records = kept.into_iter().filter(|(_, found)| found.bytes > 0);
         Ok(interleave(&frame, records.map(|(_, found)| found.records)))
     }
+}
+
+/// A reply that has only the error of its session.
+fn refusal(
+    version: i16,
+    correlation_id: i32,
+    error: ErrorCode,
+) -> Result<ReplyPieces, HandlerError> {
+    let writer = FetchResponseWriter::new(version, correlation_id, 0, error, 0, 0);
+    Ok(interleave(&writer.finish(&[])?, std::iter::empty()))
 }
 
 /// A whole reply. `records` has an item for each partition that has any, in the order of the frame.

@@ -1,4 +1,5 @@
-//! Clients of a forwarding listener reach this node only. Their requests go on to leaders and coordinators.
+//! Clients of a forwarding listener reach this node only. Their requests go on to leaders and coordinators. So do those of
+//! clients that take this node for the leader of a staged topic.
 //!
 //! Each connection has its own tunnel to each node that it needs: an ordinary connection to that node's listener for
 //! brokers. So a client's batches stay in order, and its waiting Fetch or JoinGroup holds up no other client. Produce
@@ -8,8 +9,8 @@
 //! A tunnel names its client first (`access.rs`), so the other node checks the client's rights, not this node's.
 //! Nothing is sent twice: when a tunnel ends, its requests fail with a code that the client retries.
 //!
-//! A Fetch goes to the leader even if this node has a replica. The client takes this node for the
-//! leader, and would reset its position if the replica lacked an offset.
+//! A client that takes a follower for the leader would reset its position if the replica lacked an offset. So a Fetch goes to
+//! the leader, unless its topic is staged. There the follower *refers* a partition to the leader where it can not answer.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -18,8 +19,7 @@ use bytes::Bytes;
 use chronik_controller::PeerAddress;
 use chronik_memory::InFlight;
 use chronik_messages::{ClusterView, ConnectionId, ReplyPieces, Ticket, TunnelId};
-use chronik_model::{Mono, NodeId, Now};
-use chronik_protocol::ApiKey;
+use chronik_model::{Mono, NodeId, Now, TopicPartition};
 
 use super::access::introduction;
 use super::timers::Timers;
@@ -108,22 +108,28 @@ impl Forwarding {
         self.timers.next()
     }
 
-    /// Keeps a Produce for later if partitions have changed since earlier ones were forwarded. Returns whether it did.
-    pub(super) fn hold_produce(
+    /// Whether partitions have changed since Produce requests of the connection were forwarded. The next one then has to
+    /// be a barrier, which is lowered when those are answered.
+    pub(super) fn holds_produce(
         &mut self,
         view: &ClusterView,
-        connections: &mut Connections,
+        connections: &Connections,
         id: ConnectionId,
-        frame: &Bytes,
     ) -> bool {
         let is_outdated = |it: &Forwarded| it.topics_version != view.topics_version;
-        let holds = frame.starts_with(&ApiKey::Produce.code().to_be_bytes())
-            && self.oldest(connections, id).is_some_and(is_outdated);
-        if holds {
-            self.held.insert(id);
-            connections.of_request(id).put_back(frame);
-        }
+        let holds = self.oldest(connections, id).is_some_and(is_outdated);
+        self.held.extend(holds.then_some(id));
         holds
+    }
+
+    /// The next Fetch of the connection for this partition goes to its leader, as this node's replica can not answer it.
+    pub(super) fn refer(&mut self, id: ConnectionId, partition: TopicPartition) {
+        self.ways.entry(id).or_default().referred.insert(partition);
+    }
+
+    /// Whether that holds for any partition.
+    pub(super) fn has_referred(&self, id: ConnectionId) -> bool {
+        self.ways.get(&id).is_some_and(|it| !it.referred.is_empty())
     }
 
     /// Forwards a request, unless this node serves all of it. Returns whether it did.
@@ -139,7 +145,11 @@ impl Forwarding {
         answerer: Answerer,
     ) -> Result<bool, HandlerError> {
         let has_own_tunnel = self.tunnel(id, cx.env.view.node_id).is_some();
-        let allowance = cx.throttles.fetch_allowance(cx.connections.of_request(id));
+        let connection = cx.connections.of_request(id);
+        let (allowance, forwards) = (
+            cx.throttles.fetch_allowance(connection),
+            connection.forwards,
+        );
         let context = Context {
             // The node that serves a part writes its refusal down.
             trail: Trail::default(),
@@ -150,6 +160,8 @@ impl Forwarding {
             request,
             frame,
             ways: self.ways.entry(id).or_default(),
+            forwards,
+            staged: cx.staged,
             has_own_tunnel,
             allowance,
         })?;
@@ -248,8 +260,8 @@ impl Forwarding {
             );
             cx.out
                 .push(FrontendOutput::Tunnel(id, TunnelOrder::Open(address)));
-            let introduction =
-                introduction(cx.env, cx.connections.client(client)).map(TunnelOrder::Send);
+            let connection = cx.connections.of_request(client);
+            let introduction = introduction(cx.env, connection).map(TunnelOrder::Send);
             cx.out
                 .extend(introduction.map(|order| FrontendOutput::Tunnel(id, order)));
         }

@@ -95,10 +95,10 @@ impl Frontend {
         }
     }
 
-    /// Whether the connection came in on a forwarding listener.
+    /// Whether requests of the connection may be forwarded.
     pub fn forwards(&mut self, id: ConnectionId) -> bool {
         self.connections
             .get(id)
-            .is_some_and(|connection| connection.forwards)
+            .is_some_and(|connection| connection.uses_tunnels())
     }
 }

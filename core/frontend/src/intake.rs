@@ -337,9 +337,12 @@ impl Frontend {
         for line in LINES {
             self.pick_up(now.mono, line, out);
         }
-        let mut paused = std::mem::take(&mut self.intake.paused);
-        paused.retain(|id| self.stays_paused(now.mono, *id));
-        self.intake.paused = paused;
+        for id in std::mem::take(&mut self.intake.paused) {
+            match self.stays_paused(now.mono, id) {
+                true => self.intake.paused.push(id),
+                false => self.work_off(now, id, out),
+            }
+        }
         let mut closing = std::mem::take(&mut self.intake.closing);
         closing.retain(|id| self.awaits_close(now.mono, *id, out));
         self.intake.closing = closing;

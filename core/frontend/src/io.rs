@@ -35,7 +35,7 @@ pub enum FrontendOutput {
     Loggers(Vec<LoggerChange>),
     /// Ask how large the volume of the data directory is. The answer comes like one of a partition.
     Volume(Ticket),
-    /// Act on a tunnel of a forwarding listener.
+    /// Act on a tunnel.
     Tunnel(TunnelId, TunnelOrder),
     /// Tell the node of the wish, make the cluster's status, and answer with [`chronik_messages::PartitionAnswer::Status`].
     Status(Ticket, Option<chronik_status::Wish>),
@@ -45,6 +45,8 @@ pub enum FrontendOutput {
     Registry(Ticket, Box<chronik_messages::RegistryQuestion>),
     /// Check batches against their schemas, and answer with [`chronik_messages::PartitionAnswer::Schemas`].
     Schemas(Ticket, Box<chronik_messages::SchemaQuestion>),
+    /// Tell the staging machine. Only a node with a staging bucket wants that.
+    Stage(chronik_messages::HeldRequest),
     /// Tell the operator what a client wanted.
     Notice(ConnectionId, Notice),
 }

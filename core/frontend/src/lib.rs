@@ -29,7 +29,9 @@ mod logins;
 mod produce;
 mod producer_ids;
 mod quotas;
+mod racks;
 mod slots;
+mod staging;
 mod step_context;
 mod telemetry;
 mod timers;
@@ -74,7 +76,9 @@ use produce::{CachedProduce, Responses, Schemas};
 use producer_ids::ProducerIds;
 pub use quotas::SharedLedger;
 use quotas::Throttles;
+use racks::Racks;
 pub(crate) use slots::Slot;
+use staging::StagedParts;
 pub use telemetry::SharedClients;
 use telemetry::Telemetry;
 use timers::Timers;
@@ -130,6 +134,8 @@ pub struct Frontend {
     cached: Option<CachedProduce>,
     produce_responses: Responses,
     schemas: Schemas,
+    racks: Racks,
+    staged: StagedParts,
 }
 
 /// The controller's reply to a request, and the offset of the metadata that it was decided on.
@@ -155,6 +161,8 @@ impl Frontend {
             connections: Connections::new(&config),
             throttles: Throttles::new(&view),
             telemetry: Telemetry::default(),
+            racks: Racks::new(&view),
+            staged: StagedParts::default(),
             env: Environment {
                 config,
                 view,
@@ -236,6 +244,7 @@ impl Frontend {
                     forwarding.extend_waits(cx, id)
                 });
             }
+            FrontendInput::Released(released) => self.released(now, released, out),
             FrontendInput::Memory => self.look_at_memory(now, out),
             FrontendInput::Tick => self.tick(now, out),
         }
@@ -264,6 +273,7 @@ impl Frontend {
             .chain(self.intake.deadline())
             .chain(self.throttles.deadline())
             .chain(self.forwarding.deadline())
+            .chain(self.racks.deadline())
             .min()
     }
 
@@ -318,6 +328,7 @@ impl Frontend {
     }
 
     fn closed(&mut self, now: Now, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
+        self.end_holds(now, id, out);
         let Some(mut connection) = self.connections.remove(id) else {
             // Both ends may close a connection.
             return;
@@ -435,6 +446,7 @@ impl Frontend {
         leader_hints::note_departed(now, &self.env.view, &view, &mut self.connections);
         self.env.config.sessions.keep_at_most(session_slots(&view));
         self.throttles.apply_view(&view, &mut self.connections);
+        self.racks.apply_view(&view, &mut self.connections);
         self.producer_ids.apply_view(&self.env.view, &view);
         logins::review_sessions(now, &self.env.view, &view, &mut self.connections);
         let (old, new) = (&self.env.view.image, &view.image);

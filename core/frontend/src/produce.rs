@@ -9,7 +9,8 @@
 //! `compression.type` names another codec. A transactional batch needs Write on the transactional id of its request. The
 //! first one of a transaction waits at its shard for the coordinator (`core/shard/src/transactions/verify.rs`).
 //!
-//! A topic with schema validation may have its batch wait for the host first (`produce/schemas.rs`).
+//! A topic with schema validation may have its batch wait for the host first (`produce/schemas.rs`). A request for a staged
+//! topic has waited for the bucket before it comes here (`staging.rs`).
 //!
 //! `timeout_ms` bounds the wait for followers: partitions that are undecided by then get REQUEST_TIMED_OUT.
 //!
@@ -25,6 +26,7 @@ mod responses;
 mod schemas;
 mod setbacks;
 mod slot;
+mod source;
 mod transaction;
 
 use std::iter::repeat_n;
@@ -46,12 +48,14 @@ use crate::api::support::find_topic;
 use crate::api::{HandlerError, Request};
 pub(crate) use cached::CachedProduce;
 use check::TopicChecks;
+pub(crate) use check::other_codec;
 pub(crate) use inflow::Inflow;
 pub(crate) use overdue::SocketWait;
 pub(crate) use responses::Responses;
 pub(crate) use schemas::Schemas;
 pub(crate) use slot::ProduceSlot;
 use slot::{Arrival, Part, PartResult, Parts, TopicLabel};
+use source::Source;
 
 /// The first version that carries record batches v2.
 const FIRST_BATCH_VERSION: i16 = 3;
@@ -195,6 +199,14 @@ impl Frontend {
             Vec::new()
         };
         let (view, scratch, schemas) = (&*self.env.view, &mut self.scratch, &mut self.schemas);
+        let connection = self.connections.of_request(ticket.connection);
+        let mut source = Source {
+            now: now.mono,
+            env: &self.env,
+            connection,
+            staged: &self.staged,
+            racks: &mut self.racks,
+        };
         let mut arrival = Arrival::new(now, produce.acks, terms.wait_ms);
         let mut parts = Parts::NONE;
         let mut number = 0;
@@ -221,7 +233,7 @@ impl Frontend {
                     }
                     (None, Ok(checks)) => {
                         let ticket = ticket.of_part(number);
-                        checks.check(ticket, arrival.waits_for(), partition, scratch)
+                        source.check(checks, (ticket, arrival.waits_for()), partition, scratch)
                     }
                     (None, Err(unknown)) => Err(PartResult::Failed(*unknown)),
                 };
@@ -333,7 +345,10 @@ impl Frontend {
     /// Writes the response of a request once all of it is decided. [`Frontend::send_responses`] has to follow.
     fn finish_produce(&mut self, now: Now, ticket: Ticket, out: &mut Vec<FrontendOutput>) {
         let connection = self.connections.of_request(ticket.connection);
-        let addresses = self.env.addresses(&connection.client);
+        let rack = connection.client.rack.clone();
+        let addresses = self
+            .env
+            .addresses_in(connection.client.listener, rack.as_deref());
         let claimed = connection.hints.claimed(now);
         let responses = &mut self.produce_responses;
         let Some(Slot::Produce(slot)) = connection.slot(ticket.request) else {

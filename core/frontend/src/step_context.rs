@@ -4,8 +4,8 @@ use chronik_messages::ConnectionId;
 use chronik_model::Now;
 
 use crate::{
-    Connections, Environment, Forwarding, Frontend, FrontendOutput, Intake, Observation,
-    ShareRequests, Throttles, Timers,
+    Connections, Environment, Forwarding, Frontend, FrontendOutput, Intake, Observation, Racks,
+    ShareRequests, StagedParts, Throttles, Timers,
 };
 
 /// What it takes to time, count and answer the requests of one connection.
@@ -16,6 +16,8 @@ pub(crate) struct StepContext<'a> {
     pub(crate) timers: &'a mut Timers,
     pub(crate) intake: &'a mut Intake,
     pub(crate) throttles: &'a mut Throttles,
+    pub(crate) racks: &'a mut Racks,
+    pub(crate) staged: &'a StagedParts,
     pub(crate) observations: &'a mut Vec<Observation>,
     pub(crate) out: &'a mut Vec<FrontendOutput>,
     unblocked: Option<ConnectionId>,
@@ -45,6 +47,8 @@ impl Frontend {
             timers: &mut self.timers,
             intake: &mut self.intake,
             throttles: &mut self.throttles,
+            racks: &mut self.racks,
+            staged: &self.staged,
             observations: &mut self.observations,
             out,
             unblocked: None,

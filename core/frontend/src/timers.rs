@@ -52,6 +52,7 @@ impl Frontend {
             }
         }
         self.check_intake(now, out);
+        self.racks.tick(now.mono, out);
         self.logins.tick(now, &mut self.connections, out);
         self.throttles.tick(now, &mut self.connections, out);
         while let Some(ticket) = self.timers.pop_due(now.mono) {

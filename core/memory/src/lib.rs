@@ -27,12 +27,13 @@
 //! - A follower's Fetch waits in no line.
 //! - No part of the budget is divided by the number of shards.
 //!
-//! This is the only state that the machines of a node share. It is made of counters, and keeps no time of its own, so a host
-//! with one thread replays it like any machine.
+//! This is the only state that the machines of a node share. It is made of counters and the table of [`Loaded`] records, and
+//! keeps no time of its own, so a host with one thread replays it like any machine.
 
 mod cache;
 mod flow;
 mod line;
+mod loaded;
 mod reservation;
 mod shard;
 
@@ -46,6 +47,7 @@ use flow::NodeFlow;
 pub use flow::{Flow, InFlight};
 use line::Lines;
 pub use line::{Line, Place, Room};
+pub use loaded::Loaded;
 pub use reservation::{Kind, Reservation};
 use shard::{ShardGauge, TailSize};
 pub use shard::{ShardMemory, ShardUsage};
@@ -109,6 +111,7 @@ pub struct Memory {
     entered: [AtomicU64; Cache::ALL.len()],
     lines: Lines,
     flow: NodeFlow,
+    loaded: Loaded,
     /// The bits of the waiters that take in no records until there is room.
     starving: AtomicU64,
     /// How often those were woken.
@@ -128,6 +131,7 @@ impl Memory {
             entered: Default::default(),
             lines: Lines::default(),
             flow: NodeFlow::default(),
+            loaded: Loaded::default(),
             starving: AtomicU64::new(0),
             feedings: AtomicU64::new(0),
             host: OnceLock::new(),
@@ -196,6 +200,25 @@ impl Memory {
     #[must_use]
     pub fn slack(&self) -> u64 {
         self.data() / 8
+    }
+
+    /// Bytes that staging may have of [`Kind::Held`], and as many of [`Kind::Loaded`].
+    #[must_use]
+    pub fn staging_share(&self) -> u64 {
+        self.data() / 8
+    }
+
+    /// The records that staging has brought to this node.
+    #[must_use]
+    pub const fn loaded(&self) -> &Loaded {
+        &self.loaded
+    }
+
+    /// Bytes that staging has now.
+    #[must_use]
+    #[inline]
+    pub fn staging(&self) -> u64 {
+        self.held(Kind::Held) + self.held(Kind::Loaded)
     }
 
     /// Bytes of one kind.

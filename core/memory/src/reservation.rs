@@ -38,13 +38,17 @@ pub enum Kind {
     Handshakes,
     /// Requests and answers of the REST port.
     HttpBodies,
+    /// Requests that wait for the staging bucket, and the objects that are made of them.
+    Held,
+    /// What was read from the staging bucket.
+    Loaded,
     /// No memory: the room in the node's window that is kept for requests whose turn has come.
     Turns,
 }
 
 impl Kind {
     /// Every kind that is memory.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 16] = [
         Self::Requests,
         Self::LargeRequests,
         Self::Deferred,
@@ -59,6 +63,8 @@ impl Kind {
         Self::Searches,
         Self::Handshakes,
         Self::HttpBodies,
+        Self::Held,
+        Self::Loaded,
     ];
 
     /// The label of metrics.
@@ -79,6 +85,8 @@ impl Kind {
             Self::Searches => "searches",
             Self::Handshakes => "handshakes",
             Self::HttpBodies => "http_bodies",
+            Self::Held => "staging_held",
+            Self::Loaded => "staging_loaded",
             Self::Turns => "turns",
         }
     }

@@ -194,7 +194,7 @@ impl Memory {
         let services = self.held(Kind::Searches) + self.held(Kind::HttpBodies);
         // However far replies overshoot their share, followers find the newest batches in memory.
         let replying = self.replying().min(self.reply_share());
-        let others = self.requests() + appended + replying + services;
+        let others = self.requests() + appended + replying + services + self.staging();
         let free = (self.data() / 8 * 7).saturating_sub(others);
         free.min(self.tail_share()).min(MAX_TAIL_BYTES)
     }

@@ -47,6 +47,8 @@ pub enum FrontendInput {
     Tunnel(TunnelId, Option<Bytes>),
     /// A tunnel has brought a part of a frame.
     TunnelReceiving(TunnelId),
+    /// The staging machine is done with these held requests.
+    Released(crate::Released),
     /// The memory budget has woken this frontend.
     Memory,
     /// A deadline passed.

@@ -13,6 +13,7 @@ mod metadata_log;
 mod peers;
 mod permissions;
 mod quorum;
+mod racks;
 mod registry;
 mod remote;
 mod requests;
@@ -23,6 +24,7 @@ mod shard;
 mod shard_calls;
 mod share_sessions;
 mod shares;
+mod staging;
 mod status;
 mod tiering;
 mod validation;
@@ -61,6 +63,7 @@ pub use share_sessions::{SessionReply, SessionRequest};
 pub use shares::{
     Acquire, AcquiredPart, DescribedShare, ShareChange, ShareMember, ShareReply, ShareRequest,
 };
+pub use staging::{HeldBatch, HeldRequest, Released, StagingInput};
 pub use tiering::{BucketReads, GroupsPage, Leadership, Stock, TierInput, TierNews};
 pub use validation::{SchemaQuestion, SchemaVerdict, UncheckedBatch};
 pub use view::{ClusterView, Identity, Successors, ViewBuilder, ViewTopics, topic_settings};

@@ -61,6 +61,8 @@ pub enum PeersInput {
     Heartbeat(NodeId, Heartbeat),
     /// A [`chronik_status::Note`] for this node.
     Status(NodeId, Bytes),
+    /// A [`chronik_protocol::staging::Note`] for this node.
+    Staging(NodeId, Bytes),
     /// A message for another voter.
     Vote(PeerMessage),
     /// A question for the controller on another node; [`QuorumInput::Answered`] follows, with the same number.

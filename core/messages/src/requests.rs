@@ -11,6 +11,7 @@ use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse, TxnRequest, TxnResponse};
 use chronik_memory::InFlight;
 use chronik_model::batch::BatchHeader;
+use chronik_model::staging::{RackBytes, Staged};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, Principal, TopicPartition};
 use chronik_protocol::own::{mirror, registry};
 use chronik_protocol::stream::Report;
@@ -77,6 +78,8 @@ pub struct Client {
     pub login: Login,
     /// It reaches this node only, whichever its listener is: its requests are forwarded.
     pub is_confined: bool,
+    /// The rack in which it is shown the leaders of staged topics (rule Z8). With `None` it is shown the true ones.
+    pub rack: Option<Arc<str>>,
 }
 
 /// How a client has logged in.
@@ -102,6 +105,7 @@ impl Client {
             groups: Groups::None,
             login: Login::None,
             is_confined: false,
+            rack: None,
         }
     }
 
@@ -322,6 +326,8 @@ pub enum NotedTraffic {
     Refused,
     /// So many bytes of batches left for a consumer.
     Sent(u64),
+    /// So many bytes of its topic count as this. Any shard takes them.
+    Racks(RackBytes, u64),
 }
 
 /// One partition of a Produce request.
@@ -338,6 +344,8 @@ pub struct ProducePart {
     pub append_time: bool,
     /// Set if the batch is transactional.
     pub transaction: Option<Arc<TransactionRef>>,
+    /// Set if other nodes have its records already.
+    pub staged: Option<Box<Staged>>,
 }
 
 /// What a producer waits for.

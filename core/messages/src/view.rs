@@ -15,7 +15,7 @@ use chronik_model::{
     BrokerEpoch, IntoBTree, NodeId, Offset, PartitionIndex, ProducerId, TopicId, TopicPartition,
 };
 use chronik_security::authorizer::{Authorizer, Resource};
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 
 use crate::Permissions;
 
@@ -57,6 +57,8 @@ pub struct ClusterView {
     pub authorizer: Option<Arc<Authorizer>>,
     /// Effective settings by topic; see [`ClusterView::topic_config`].
     pub topics: OrdMap<TopicId, Arc<TopicConfig>>,
+    /// The topics with `chronik.staging.enable`.
+    pub staged: OrdSet<TopicId>,
     /// This broker.
     pub node_id: NodeId,
     /// Offset of the last change to a topic, to its partitions, or to who may see it.
@@ -74,6 +76,8 @@ pub struct ClusterView {
     pub successors: Arc<Successors>,
     /// The node's disk does not take new metadata, so no later view is to be expected (rule L1). Only frontends are told.
     pub is_stalled: bool,
+    /// The node has no lease, so it may have left any ISR (rule Z11). Only the frontends of a cluster that stages are told.
+    pub is_cut_off: bool,
 }
 
 /// Partitions for which a leader without a lease has resigned, each with the replica that may lead it by now.
@@ -245,6 +249,7 @@ pub struct ViewBuilder {
     /// The settings of the last view. Most changes of the metadata leave them as they are.
     broker: Option<BrokerConfig>,
     topics: OrdMap<TopicId, Arc<TopicConfig>>,
+    staged: OrdSet<TopicId>,
     topics_version: i64,
     /// For [`ClusterView::voters`].
     voters: Arc<[NodeId]>,
@@ -267,6 +272,7 @@ impl ViewBuilder {
             broker: None,
             static_broker,
             topics: OrdMap::new(),
+            staged: OrdSet::new(),
             topics_version: 0,
             voters: Arc::new([node_id]),
             controller: Some(node_id),
@@ -303,42 +309,52 @@ impl ViewBuilder {
             controller: self.controller,
             successors: Arc::default(),
             is_stalled: false,
+            is_cut_off: false,
             topics_version: self.topics_version,
             broker: self.broker.clone().unwrap_or_else(of_static),
             static_broker: Arc::clone(&self.static_broker),
             authorizer: self.authorizer.clone(),
             topics: OrdMap::new(),
+            staged: OrdSet::new(),
             node_id: self.node_id,
         };
         if self.broker.is_none() {
             view.broker = BrokerConfig::resolve(&view.layers());
             self.broker = Some(view.broker.clone());
         }
+        self.resolve_topics(&view, delta, everything);
+        (view.topics, view.staged) = (self.topics.clone(), self.staged.clone());
+        Arc::new(view)
+    }
+
+    fn resolve_topics(&mut self, view: &ClusterView, delta: &MetadataDelta, everything: bool) {
         for topic_id in delta.topics_deleted.keys() {
             self.topics.remove(topic_id);
+            self.staged.remove(topic_id);
         }
         if everything {
             self.topics.clear();
-            for topic in view.image.topics() {
-                self.topics.insert(topic.id, resolve(topic, &view));
-            }
-        }
-        for topic_id in delta
-            .topics_created
-            .iter()
-            .chain(&delta.topic_configs_changed)
-        {
-            if let Some(topic) = view.image.topic(*topic_id).filter(|_| !everything) {
-                self.topics.insert(*topic_id, resolve(topic, &view));
-            }
+            self.staged.clear();
+            (view.image.topics()).for_each(|topic| self.resolve_topic(topic, view));
+        } else {
+            let changed = (delta.topics_created.iter()).chain(&delta.topic_configs_changed);
+            let changed = changed.filter_map(|id| view.image.topic(*id));
+            changed.for_each(|topic| self.resolve_topic(topic, view));
         }
         assert_eq!(
             self.topics.len(),
             view.image.topic_count(),
             "every topic has its settings"
         );
-        view.topics = self.topics.clone();
-        Arc::new(view)
+    }
+
+    fn resolve_topic(&mut self, topic: &TopicImage, view: &ClusterView) {
+        let config = resolve(topic, view);
+        match config.is_staged {
+            true => self.staged.insert(topic.id),
+            false => self.staged.remove(&topic.id),
+        };
+        self.topics.insert(topic.id, config);
     }
 }
 

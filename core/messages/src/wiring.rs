@@ -41,6 +41,8 @@ pub enum Message {
     Tier(crate::TierNews),
     /// For the remote machine. A host without one drops it.
     Remote(Box<crate::RemoteInput>),
+    /// For the staging machine. A host without one drops it.
+    Staging(Box<crate::StagingInput>),
     /// For the process.
     Process(Order),
 }

@@ -29,6 +29,7 @@ pub mod schema_ids;
 pub mod share_change;
 mod share_summary;
 pub mod spelling;
+pub mod staging;
 pub mod streams;
 pub mod table;
 pub mod tier;

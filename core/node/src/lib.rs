@@ -1,4 +1,4 @@
-//! One broker: six deterministic machines, joined by [messages](Message).
+//! One broker: seven deterministic machines, joined by [messages](Message).
 //!
 //! - [`Frontend`]: connections of one event loop: frames in, replies out in request order.
 //! - [`Shard`]: owns partitions: appends, reads, parked replies.
@@ -6,6 +6,7 @@
 //! - [`Peers`]: connections to other nodes.
 //! - [`Directory`]: checkpoints, and the order of a stop.
 //! - [`Remote`]: tiered storage. Only a node with a bucket has it.
+//! - [`Staging`]: replication through a bucket. Only a node with one for that has it.
 //!
 //! The first three are crates of their own. [`Start`] makes the machines from a data directory. A host, such as the server
 //! or the simulator, imports all that it needs of them from here.
@@ -17,6 +18,7 @@ mod metadata_snapshot;
 mod obstacle;
 mod peers;
 mod remote;
+mod staging;
 mod start;
 mod threads;
 
@@ -40,5 +42,6 @@ pub use founding::Rescue;
 pub use obstacle::Obstacle;
 pub use peers::{Peers, PeersConfig, PeersOutput};
 pub use remote::{Remote, RemoteConfig, RemoteOutput, unlisted_source};
+pub use staging::{Staging, StagingHealth, StagingOutput};
 pub use start::{Start, StartError, Started, seed};
 pub use threads::Threads;

@@ -20,9 +20,10 @@ use chronik_controller::{
     ControllerRequest, DirectoryId, Heartbeat, Hello, PeerAddress, PeerMessage, Standing,
 };
 use chronik_messages::{
-    Greeting, HealthSign, Levels, LinkId, Message, Order, Peer, PeerTicket, PeersInput, QuorumInput,
+    Greeting, HealthSign, Levels, LinkId, Message, Order, Peer, PeerTicket, PeersInput,
+    QuorumInput, StagingInput,
 };
-use chronik_model::{Level, Mono, NodeId, Now, TimeRange, mutant};
+use chronik_model::{Form, Level, Mono, NodeId, Now, TimeRange, mutant};
 
 use clocks::Clocks;
 use envelope::{
@@ -164,9 +165,8 @@ impl Peers {
             }
             PeersInput::Vote(message) => self.vote(now.mono, &message, out),
             PeersInput::Heartbeat(to, heartbeat) => self.beat(now.mono, to, &heartbeat, out),
-            PeersInput::Status(to, note) => {
-                self.notify((to, Purpose::Votes), Kind::Status, &note, out)
-            }
+            PeersInput::Status(to, it) => self.notify((to, Purpose::Votes), Kind::Status, &it, out),
+            PeersInput::Staging(to, note) => self.stage(to, &note, out),
             PeersInput::Ask {
                 to,
                 number,
@@ -230,6 +230,13 @@ impl Peers {
         let is_busy = moved.is_some_and(|at| now < at.plus_ms(TRANSFERRING_MS));
         if !(is_busy && message.is_snapshot()) {
             self.notify(key, Kind::Raft, &message.encode(), out);
+        }
+    }
+
+    /// A node can be asked for a load before it has heard of the level that allows the answer.
+    fn stage(&mut self, to: NodeId, note: &[u8], out: &mut Vec<PeersOutput>) {
+        if Form::Envelope(Kind::Staging as i16, 0).level() <= self.config.levels.in_force {
+            self.notify((to, Purpose::Staging), Kind::Staging, note, out);
         }
     }
 
@@ -487,6 +494,11 @@ impl Peers {
             Kind::Raft if self.config.standing == Standing::Undecided => return Ok(()),
             Kind::Status => {
                 out.push(PeersOutput::Message(Message::Status(from, content)));
+                return Ok(());
+            }
+            Kind::Staging => {
+                let note = Box::new(StagingInput::Note(from, content));
+                out.push(PeersOutput::Message(Message::Staging(note)));
                 return Ok(());
             }
             Kind::Raft => PeerMessage::decode(&content).map(|message| QuorumInput::Peer {

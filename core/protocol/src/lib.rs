@@ -25,6 +25,7 @@ pub mod own;
 pub mod produce;
 mod schema;
 pub mod share;
+pub mod staging;
 pub mod stream;
 pub mod streams;
 pub mod throttle;

@@ -40,6 +40,8 @@ pub(super) struct Lease {
     unstored: VecDeque<(u64, Mono)>,
     /// What the frontends were told last of these writes.
     is_stalled: bool,
+    /// What they were told last of the lease itself. Only a cluster that stages needs that.
+    is_cut_off: bool,
     /// What followed from all this at the last look.
     until: Option<Mono>,
     /// What the shards were told last.
@@ -150,7 +152,7 @@ impl Lease {
 
     /// A view as the frontends get it.
     pub(super) fn for_frontends(&self, view: &Arc<ClusterView>) -> Arc<ClusterView> {
-        if self.successors.is_empty() && !self.is_stalled {
+        if self.successors.is_empty() && !self.is_stalled && !self.is_cut_off {
             return Arc::clone(view);
         }
         let successors = self.successors.values().flatten();
@@ -161,6 +163,7 @@ impl Lease {
                     .into_btree(),
             ),
             is_stalled: self.is_stalled,
+            is_cut_off: self.is_cut_off,
             ..ClusterView::clone(view)
         })
     }
@@ -188,7 +191,9 @@ impl Quorum {
         };
         // A lone controller has a lease without an end, and nobody else would answer its clients.
         let is_stalled = until <= now.mono && lease.stalls_at(timeout) <= now.mono;
-        if std::mem::replace(&mut lease.is_stalled, is_stalled) != is_stalled {
+        let is_cut_off = until <= now.mono && view.stages() && !mutant!(CutOffFollowerStandsIn);
+        if (lease.is_stalled, lease.is_cut_off) != (is_stalled, is_cut_off) {
+            (lease.is_stalled, lease.is_cut_off) = (is_stalled, is_cut_off);
             out.push(Message::Published(lease.for_frontends(view)));
         }
         let asks = lease.look(now.mono, until, term, view.image.offset());

@@ -50,7 +50,8 @@ impl Shard {
     ) -> Offset {
         let replicas = &self.replicas;
         let Some(slot) = replicas.led_slot(part.partition) else {
-            let bound = replicas.bound_at_follower(part, fetch.rack.as_deref(), fetched);
+            let has_lease = self.resignations.has_lease(now.mono);
+            let bound = replicas.bound_at_follower(part, fetch, has_lease, fetched);
             fetched.error = bound.err().unwrap_or(ErrorCode::None);
             return isolated(fetch, fetched, bound);
         };

@@ -1,7 +1,7 @@
 //! Consumers that read from followers (KIP-392): which replica a leader names, and what a follower serves.
 
-use chronik_messages::{FetchPart, FetchedPart};
-use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition};
+use chronik_messages::{FetchPart, FetchParts, FetchedPart};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 
 use super::partition::check_epoch;
@@ -27,15 +27,21 @@ impl Replicas {
         (is_in_sync && is_sound).then_some((slot, state.leader_epoch))
     }
 
-    /// Where a consumer's read ends at a follower. `rack` is [`chronik_messages::FetchParts::rack`].
+    /// Where a consumer's read ends at a follower. Any consumer may take the follower of a staged topic for the leader.
     pub(super) fn bound_at_follower(
         &self,
         part: &FetchPart,
-        rack: Option<&str>,
+        fetch: &FetchParts,
+        has_lease: bool,
         fetched: &mut FetchedPart,
     ) -> Result<Offset, ErrorCode> {
-        let found = rack.zip(self.readable(part.partition));
-        let (rack, (slot, leader_epoch)) = found.ok_or(ErrorCode::NotLeaderOrFollower)?;
+        let is_staged = (self.try_view()).is_some_and(|it| it.is_staged(part.partition.topic_id));
+        let serves = match is_staged {
+            true => fetch.replica.is_none() && (has_lease || mutant!(CutOffFollowerStandsIn)),
+            false => fetch.rack.is_some(),
+        };
+        let found = self.readable(part.partition).filter(|_| serves);
+        let (slot, leader_epoch) = found.ok_or(ErrorCode::NotLeaderOrFollower)?;
         check_epoch(part.current_leader_epoch, leader_epoch)?;
         let log = self.held_log(slot);
         // Only the leader can say where a history has gone another way.
@@ -54,7 +60,9 @@ impl Replicas {
             return Ok(fetched.high_watermark);
         }
         // A consumer that takes this node for the leader would reset its position, which the leader may well have.
-        let knows_leader = part.current_leader_epoch != LeaderEpoch::NONE || !rack.is_empty();
+        let has_rack = fetch.rack.as_ref().is_some_and(|it| !it.is_empty());
+        let knows_leader = (part.current_leader_epoch != LeaderEpoch::NONE || has_rack)
+            && (!is_staged || mutant!(FollowerSaysOutOfRange));
         Err(if knows_leader {
             ErrorCode::OffsetOutOfRange
         } else {

@@ -244,6 +244,7 @@ impl Shard {
         }
         self.replicas
             .detach_kept(&mut found, frame.map_or(0, Bytes::len));
+        self.replicas.count_fetched(id.leader, &found);
         for records in &found {
             self.take_partition(id, records, out);
         }

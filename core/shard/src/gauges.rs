@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use chronik_model::staging::RackBytes;
 use chronik_model::{Mono, NodeId, TopicName};
 use chronik_replication::Backlog;
 use chronik_share::partition::Counters;
@@ -14,6 +15,8 @@ use super::{Shard, Traffic};
 pub struct ShardGauges {
     /// By topic, since the start. It does not fall when a partition gets another leader.
     pub traffic: BTreeMap<TopicName, Traffic>,
+    /// What each topic has moved between racks, or has not had to.
+    pub rack_bytes: BTreeMap<(TopicName, RackBytes), u64>,
     /// Led partitions with records beyond the high watermark.
     pub partitions_in_flight: u64,
     /// Batches whose acknowledgement waits for a disk or a follower.
@@ -45,6 +48,14 @@ impl Shard {
                 let sum = gauges.followers.entry(node_id).or_default();
                 sum.records = sum.records.saturating_add(backlog.records);
                 sum.time = sum.time.max(backlog.time);
+            }
+        }
+        for ((id, kind), bytes) in self.replicas.rack_bytes() {
+            if let Some(topic) = view.image.topic(*id) {
+                *gauges
+                    .rack_bytes
+                    .entry((topic.name.clone(), *kind))
+                    .or_default() += bytes;
             }
         }
         for (id, traffic) in self.replicas.traffic() {

@@ -38,6 +38,7 @@ mod samples;
 mod share_sessions;
 mod shares;
 mod space;
+mod staging;
 mod state_calls;
 mod stopwatch;
 mod teams;

@@ -31,6 +31,7 @@ impl Shard {
         delta: &MetadataDelta,
         out: &mut ShardOutputs,
     ) {
+        self.replicas.end_staging(now.mono, &view);
         self.replicas.take_view(&view);
         self.maintenance.clock.see_view(now.mono, &view);
         let mut gone: Vec<_> = delta

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use chronik_memory::InFlight;
-use chronik_messages::{Asker, PartitionAnswer, ProduceRun, Produced};
+use chronik_messages::{Asker, PartitionAnswer, ProducePart, ProduceRun, Produced};
 use chronik_model::gap::Gap;
 use chronik_model::{
     ErrorCode, LeaderEpoch, Mono, Now, Offset, TopicId, TopicName, TopicPartition, mutant,
@@ -37,6 +37,7 @@ pub(super) struct Partition {
     pub(super) parked_for_leader: ParkedReplies,
     /// What producers have in flight, each with the end of the log behind it.
     pub(super) in_flight: VecDeque<(Offset, InFlight)>,
+    pub(super) references: crate::staging::References,
     /// The last producer has asked for `acks=1`.
     pub(super) is_last_for_leader: bool,
     /// Lookups of the newest record that wait for records under way.
@@ -90,6 +91,7 @@ impl Partition {
             parked: ParkedReplies::default(),
             parked_for_leader: ParkedReplies::default(),
             in_flight: VecDeque::new(),
+            references: crate::staging::References::default(),
             is_last_for_leader: false,
             lookups: Vec::new(),
             deletions: Vec::new(),
@@ -103,6 +105,16 @@ impl Partition {
             has_resigned: false,
             handover: None,
             new_until: Mono(0),
+        }
+    }
+
+    /// A producer's batch stands in the log from `base_offset` on.
+    #[inline]
+    pub(super) fn note_appended(&mut self, now: Mono, part: &ProducePart, base_offset: Offset) {
+        self.traffic.appended(&part.header, part.batch.len());
+        if let Some(staged) = &part.staged {
+            let batch = (base_offset, (**staged).clone());
+            (self.references).add(now, self.replica.high_watermark(), batch);
         }
     }
 

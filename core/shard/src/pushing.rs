@@ -159,10 +159,10 @@ impl Pushes {
         let is_due = self.due.take_if(|due| *due <= now).is_some();
         for stream in &mut self.streams {
             if stream.is_awaited || stream.is_pinged || stream.unconfirmed_bytes == 0 {
-                stream.add_news(replicas, throttles);
+                stream.add_news(now, replicas, throttles);
             }
             while let Some(partition) = stream.may_pass.pop() {
-                stream.pass_window(replicas, throttles, partition);
+                stream.pass_window(now, replicas, throttles, partition);
             }
             if is_due || stream.is_pinged || !stream.push.is_empty() {
                 stream.add_high_watermarks(replicas);
@@ -282,11 +282,14 @@ impl Stream {
     }
 
     /// Adds what the partitions have, as far as the window allows.
-    fn add_news(&mut self, replicas: &mut Replicas, throttles: &Throttles) {
+    fn add_news(&mut self, now: Mono, replicas: &mut Replicas, throttles: &Throttles) {
         while (self.unconfirmed_bytes < self.window_bytes || mutant!(PushIgnoresWindow))
             && let Some(partition) = self.with_news.pop_front()
         {
-            if self.add_batches(replicas, throttles, partition).is_none() {
+            if self
+                .add_batches(now, replicas, throttles, partition)
+                .is_none()
+            {
                 self.end(partition);
             }
         }
@@ -304,6 +307,7 @@ impl Stream {
     /// Adds what a partition has, as far as the window allows. `None` if the subscription can not go on.
     fn add_batches(
         &mut self,
+        now: Mono,
         replicas: &mut Replicas,
         throttles: &Throttles,
         partition: TopicPartition,
@@ -333,7 +337,7 @@ impl Stream {
             assert!(end > from, "the tail has a batch before its end");
             subscription.note_sent(end, bytes, false);
             self.unconfirmed_bytes += bytes;
-            batches = pieces;
+            batches = (replicas.led(slot).references).for_follower(now, node_id, pieces);
         } else if log_start <= subscription.sent_log_start {
             return Some(());
         }
@@ -349,6 +353,7 @@ impl Stream {
     /// else is to be done with it is left to its turn.
     fn pass_window(
         &mut self,
+        now: Mono,
         replicas: &mut Replicas,
         throttles: &Throttles,
         partition: TopicPartition,
@@ -372,6 +377,7 @@ impl Stream {
         let place = subscription.place(replicas);
         subscription.note_sent(end, bytes, true);
         self.passed_bytes += bytes;
+        let batches = (replicas.led(slot).references).for_follower(now, self.follower.0, batches);
         let offsets = subscription.tell(replicas, slot);
         self.push.records(partition, place, offsets, batches);
         Some(())

@@ -14,6 +14,7 @@ use chronik_memory::InFlight;
 use chronik_messages::ClusterView;
 use chronik_messages::setbacks::Setbacks;
 use chronik_model::config::Allowances;
+use chronik_model::staging::RackBytes;
 use chronik_model::usage::Full;
 use chronik_model::{
     ErrorCode, Form, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
@@ -61,6 +62,8 @@ pub(crate) struct Replicas {
     asked: u64,
     /// Traffic of leader epochs that have ended, and of consumers that read from this node as a follower.
     unled_traffic: BTreeMap<TopicId, Traffic>,
+    /// Since the start, also of topics of which this shard has no replica.
+    rack_bytes: BTreeMap<(TopicId, RackBytes), u64>,
     read_tickets: u64,
     /// How full the disk is, for tiered topics.
     pub(crate) space: Space,
@@ -96,6 +99,7 @@ impl Replicas {
             growth: Growth::default(),
             asked: 0,
             unled_traffic: BTreeMap::new(),
+            rack_bytes: BTreeMap::new(),
             read_tickets: 0,
             space: Space::Enough,
         }

@@ -94,6 +94,7 @@ pub(crate) fn produce_as(
     builder.append(5, None, Some(b"value"), &[]).unwrap();
     let batch = Bytes::from(builder.finish().unwrap());
     ShardInput::Requests(vec![ShardRequest::Produce(ProducePart {
+        staged: None,
         ticket,
         acks,
         partition,

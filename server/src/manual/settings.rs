@@ -99,13 +99,14 @@ fn values(key: &ConfigKey) -> String {
         | Validator::Limit
         | Validator::NotEmpty
         | Validator::PartitionSpec
+        | Validator::RackNetworks
         | Validator::ThrottledReplicas => String::new(),
     }
 }
 
 /// The sections about brokers, each with how the names of its keys begin.
 #[rustfmt::skip] // A table has one line for each row.
-const SUBJECTS: [(&str, &str); 19] = [
+const SUBJECTS: [(&str, &str); 20] = [
     ("Node and cluster", "broker. chronik.cores chronik.removed. chronik.standalone. chronik.version. cluster. config. controller. formation. node. process. shutdown."),
     ("Listeners and connections", "advertised. chronik.bind. chronik.forwarding. chronik.max.connections. connections. controller.listener. fetch. inter. listener max. security. socket."),
     ("Disk and memory", "chronik.disk. chronik.journal. chronik.memory. cordoned. log.dir log.flush. metadata."),
@@ -113,6 +114,7 @@ const SUBJECTS: [(&str, &str); 19] = [
     ("Retention and segments", "chronik.clock. log.cleanup. log.index. log.retention. log.roll. log.segment."),
     ("Compaction", "log.cleaner."),
     ("Tiered storage", "chronik.remote. follower.fetch.last. log.local. log.segment.delete. remote."),
+    ("Staging", "chronik.rack. chronik.staging."),
     ("Replication and leaders", "auto.leader. chronik.balance. chronik.slow. follower. leader. min. replica. unclean."),
     ("Consumer groups and offsets", "chronik.coordinator. chronik.offsets. group. offset"),
     ("Share groups", "errors.deadletterqueue. group.share. share."),

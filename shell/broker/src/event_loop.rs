@@ -494,6 +494,9 @@ impl EventLoop {
                 self.account_unchecked(&mut it);
                 self.hub.services.ask(ticket, ClientQuestion::Schemas(&it));
             }
+            FrontendOutput::Stage(it) => {
+                self.hub.to_staging(|| chronik_node::StagingInput::Hold(it))
+            }
             FrontendOutput::Audit(it) => crate::audit::write(&it.events, it.unlisted),
             FrontendOutput::Notice(id, notice) => self.log_notice(id, &notice),
         }

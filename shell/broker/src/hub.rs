@@ -30,7 +30,7 @@ use chronik_metrics::ClusterCounters;
 use chronik_model::usage::StateUsage;
 use chronik_node::{
     Client, ClusterView, DirectoryInput, FetchSessions, FrontendId, FrontendInput, Message, Order,
-    Quorum, QuorumInput, RemoteInput, Shard, ShardOutputs, ShardReply,
+    Quorum, QuorumInput, RemoteInput, Shard, ShardOutputs, ShardReply, StagingInput,
 };
 use chronik_ports::tls::TlsStore;
 use chronik_runtime::clock::Clock;
@@ -47,6 +47,7 @@ use crate::links::{Callers, LinkThreads};
 use crate::logins::LoginHandle;
 use crate::remote::RemoteHandle;
 use crate::services::Services;
+use crate::staging::StagingHandle;
 pub(crate) use lock_order::assert_no_shard_is_held;
 pub(crate) use shards::OwnWrites;
 
@@ -121,6 +122,8 @@ pub(crate) struct Hub {
     pub(crate) logins: LoginHandle,
     /// The machine of tiered storage; a node without a bucket has none.
     pub(crate) remote: OnceLock<Arc<RemoteHandle>>,
+    /// The machine of staging; a node without a bucket for that has none.
+    pub(crate) staging: OnceLock<Arc<StagingHandle>>,
     quorum: Mutex<Option<Quorum>>,
     /// For the controller. Whoever steps it takes what others bring meanwhile.
     for_quorum: Mutex<VecDeque<QuorumInput>>,
@@ -205,6 +208,7 @@ impl Hub {
             tls: Arc::default(),
             logins: LoginHandle::default(),
             remote: OnceLock::new(),
+            staging: OnceLock::new(),
             quorum: Mutex::new(None),
             for_quorum: Mutex::default(),
             quorum_deadline: never(),
@@ -344,6 +348,7 @@ impl Hub {
                 }
                 Message::Tier(news) => self.to_remote(|| RemoteInput::News(news)),
                 Message::Remote(input) => self.to_remote(|| *input),
+                Message::Staging(input) => self.to_staging(|| *input),
                 Message::Process(order) => self.event(HubEvent::Order(order)),
             }
         }
@@ -371,6 +376,7 @@ impl Hub {
         let most = view.broker.network.socket_request_max_bytes as u64;
         self.largest_request.fetch_max(most, Ordering::Relaxed);
         self.tls.on_view(view);
+        self.to_staging(|| StagingInput::View(Arc::clone(view)));
         let older = lock(&self.view).replace(Arc::clone(view));
         assert!(
             (older.as_ref()).is_none_or(|it| it.image.offset() <= view.image.offset()),
@@ -404,6 +410,12 @@ impl Hub {
     fn to_remote(&self, input: impl FnOnce() -> RemoteInput) {
         if let Some(remote) = self.remote.get() {
             remote.send(input());
+        }
+    }
+
+    pub(crate) fn to_staging(&self, input: impl FnOnce() -> StagingInput) {
+        if let Some(staging) = self.staging.get() {
+            staging.send(input());
         }
     }
 

@@ -21,6 +21,7 @@ mod remote;
 mod report;
 mod server;
 mod services;
+mod staging;
 
 pub use server::recover::run as recover;
 pub use server::{Program, Ready, run};

@@ -237,7 +237,7 @@ impl Host {
     }
 }
 
-fn settings(config: &BucketConfig) -> Settings {
+pub(crate) fn settings(config: &BucketConfig) -> Settings {
     Settings {
         url: config.url.clone(),
         prefix: config.prefix.clone(),

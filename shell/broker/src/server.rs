@@ -40,6 +40,7 @@ use chronik_settings::{Place, ServerConfig, ServerFlags};
 use crate::hub::HubEvent;
 use crate::logging;
 use crate::remote::Bucket;
+use crate::staging::StagingBucket;
 use directory::DataDirectory;
 use process::Process;
 use startup::Startup;
@@ -158,11 +159,13 @@ fn serve(
         let logins = logins::load(config)?;
         own_rights::check(config, &stores)?;
         let bucket = Bucket::with_attachable(open_bucket(config)?, &config.attachable);
-        let bucket = bucket.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;
+        let staging = config.staging.as_ref().map(StagingBucket::open).transpose();
+        let buckets = bucket.and_then(|bucket| Ok((bucket, staging?)));
+        let buckets = buckets.map_err(|problem| Failure::new(Failure::CONFIG, problem))?;
         let directory = DataDirectory::open(config)?;
-        Ok((stores, logins, bucket, directory, listeners::bind(config)?))
+        Ok((stores, logins, buckets, directory, listeners::bind(config)?))
     };
-    let (stores, logins, bucket, directory, sockets) = open_or_stay_alone(&mut config, open)?;
+    let (stores, logins, buckets, directory, sockets) = open_or_stay_alone(&mut config, open)?;
     let (events_in, events) = channel();
     let startup = Startup {
         config: &config,
@@ -170,7 +173,7 @@ fn serve(
         sockets,
         logins,
         stores,
-        bucket,
+        buckets,
         clock,
         events_in: events_in.clone(),
         events,

@@ -137,7 +137,7 @@ impl Bucket {
             patience: match user {
                 User::Backup(timeout) => 3 * timeout,
                 User::Table => TABLE_PATIENCE,
-                User::Tier => Duration::ZERO,
+                User::Tier | User::Staging => Duration::ZERO,
             },
             refuses_keys: AtomicBool::new(false),
         })
@@ -328,7 +328,7 @@ fn runtime_of(user: User) -> io::Result<Handle> {
     match (user, OF_TABLES.get()) {
         (User::Table, Some(shared)) => Ok(shared.clone()),
         (User::Table, None) => start_runtime(user).map(|it| OF_TABLES.get_or_init(|| it).clone()),
-        (User::Backup(_) | User::Tier, _) => start_runtime(user),
+        (User::Backup(_) | User::Tier | User::Staging, _) => start_runtime(user),
     }
 }
 

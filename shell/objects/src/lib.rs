@@ -1,4 +1,4 @@
-//! Objects in a directory or in a bucket of S3, Google or Azure, for backups, tables and tiered storage.
+//! Objects in a directory or in a bucket of S3, Google or Azure, for backups, tables, tiered storage and staging.
 //!
 //! A backup or a table calls a [`Store`], which waits and repeats. A node hands the requests of `chronik_tier` to [`Objects`], which tries each
 //! once, on threads of its own.

@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use chronik_tier::{ObjectDone, ObjectError, ObjectRequest, Token};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::{Settings, Store, of_tier};
+use crate::store::{User, open};
+use crate::{Settings, Store};
 
 /// Requests that run at once. Others wait in their order; the machines bound their number.
 const MAX_THREADS: usize = 64;
@@ -36,17 +37,37 @@ impl Objects {
         done: impl Fn(ObjectDone) + Send + Sync + 'static,
         moving: impl Fn(Token) + Send + Sync + 'static,
     ) -> Result<Self, String> {
-        let store = of_tier(settings)?.into();
+        Self::start_for(User::Tier, settings, Arc::new(done), Arc::new(moving))
+    }
+
+    /// The same for staging. Producers wait for its threads, so these give way to nobody.
+    ///
+    /// # Errors
+    /// One line that says which setting is wrong or missing.
+    pub fn start_staging(
+        settings: &Settings,
+        done: impl Fn(ObjectDone) + Send + Sync + 'static,
+    ) -> Result<Self, String> {
+        Self::start_for(User::Staging, settings, Arc::new(done), Arc::new(drop))
+    }
+
+    fn start_for(
+        user: User,
+        settings: &Settings,
+        done: Arc<dyn Fn(ObjectDone) + Send + Sync>,
+        moving: Arc<dyn Fn(Token) + Send + Sync>,
+    ) -> Result<Self, String> {
+        let store = open(settings, user)?.into();
         let threads = Builder::new_current_thread()
             .thread_name("objects")
             .max_blocking_threads(MAX_THREADS)
             .thread_keep_alive(IDLE_TIME)
-            .on_thread_start(give_way)
+            .on_thread_start(if user == User::Tier { give_way } else { || () })
             .build();
         Ok(Self {
             store,
-            done: Arc::new(done),
-            moving: Arc::new(moving),
+            done,
+            moving,
             threads: Some(threads.map_err(|error| format!("no threads for the store: {error}"))?),
         })
     }

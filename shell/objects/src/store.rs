@@ -102,6 +102,8 @@ pub(crate) enum User {
     Backup(Duration),
     Table,
     Tier,
+    /// As for tiered storage, but producers wait for it.
+    Staging,
 }
 
 /// The store of a backup, at a path or the address of a bucket. `timeout` is how long the server may be silent. Nothing is sent yet.
@@ -128,7 +130,7 @@ pub fn of_table(settings: &Settings) -> Result<Box<dyn Store>, String> {
     open(settings, User::Table)
 }
 
-fn open(settings: &Settings, user: User) -> Result<Box<dyn Store>, String> {
+pub(crate) fn open(settings: &Settings, user: User) -> Result<Box<dyn Store>, String> {
     let place = settings.url.as_str();
     let shown = without_password(place);
     match (place.split_once("://"), user) {
@@ -147,11 +149,13 @@ fn open(settings: &Settings, user: User) -> Result<Box<dyn Store>, String> {
             )),
             None => Ok(Box::new(Directory::new(place, user))),
         },
-        (Some(("file", path)), User::Tier | User::Table) if path.starts_with('/') => {
+        (Some(("file", path)), User::Tier | User::Staging | User::Table)
+            if path.starts_with('/') =>
+        {
             Ok(Box::new(Directory::new(path, user)))
         }
-        (_, User::Tier) => Err(format!(
-            "{shown:?} is no place for tiered storage: give a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
+        (_, User::Tier | User::Staging) => Err(format!(
+            "{shown:?} is no place for objects: give a directory, s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or az://CONTAINER/PREFIX"
         )),
         (_, User::Table) => Err(format!(
             "{shown:?} is no place for tables: give a directory, s3://BUCKET/PREFIX or gs://BUCKET/PREFIX"

@@ -124,6 +124,7 @@ fn load_from(
         data_dir(&settings, &mut failure).unwrap_or_else(|| default_data_dir(shared_host));
     let remote = Remote::of(&settings, &mut failure);
     let attachable = remote::attachable(&settings, &mut failure);
+    let staging = remote::staging_bucket(&settings, remote.bucket.as_ref(), &mut failure);
     failure.unless_any(())?;
 
     let sizing = sizing(&settings, &remote, read_file);
@@ -154,6 +155,7 @@ fn load_from(
         sizing,
         remote,
         attachable,
+        staging,
         in_container: environment.in_container,
         notes,
         warnings: environment.warnings,
@@ -207,6 +209,7 @@ struct Given<'a> {
     sizing: Sizing,
     remote: Remote,
     attachable: Vec<BucketConfig>,
+    staging: Option<BucketConfig>,
     in_container: bool,
     notes: Vec<String>,
     warnings: Vec<String>,
@@ -267,6 +270,7 @@ impl Given<'_> {
             mirror_config_dir: settings.text("chronik.mirror.config.dir").map(Into::into),
             bucket: self.remote.bucket.clone(),
             attachable: self.attachable.clone(),
+            staging: self.staging.clone(),
             shutdown_timeout: Duration::from_millis(shutdown_ms),
             exits_when_removed: settings.is_on("chronik.removed.exit.enable"),
             in_container: self.in_container,
@@ -299,7 +303,11 @@ impl Given<'_> {
         all.extend(access::warnings(config));
         all.extend(routing::warning(self));
         all.extend(self.remote.warning.clone());
-        let buckets = config.bucket.iter().chain(&config.attachable);
+        let buckets = config
+            .bucket
+            .iter()
+            .chain(&config.attachable)
+            .chain(&config.staging);
         all.extend(remote::unread_keys(self.settings, buckets));
         all.extend(self.sizing.warning());
         all

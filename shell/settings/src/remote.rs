@@ -4,12 +4,14 @@
 //! node warns, and has none.
 
 mod attach;
+mod staging;
 mod unread;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 pub(super) use self::attach::attachable;
+pub(super) use self::staging::staging_bucket;
 pub(super) use self::unread::unread_keys;
 use chronik_model::IntoBTree;
 
@@ -106,6 +108,22 @@ impl ServerConfig {
 }
 
 impl Plugin<'_> {
+    /// A bucket beside that of tiered storage, with the keys of that one unless there are any below `apart`. The two sets are
+    /// never mixed, or a secret of one could go to the endpoint of the other.
+    fn other_bucket(settings: &Settings, apart: &str, url: &str) -> Result<BucketConfig, String> {
+        // Clients and other nodes see the address.
+        if url.contains("://") && url.contains(['@', '?']) {
+            return Err(format!("an address may not hold keys: set {apart}*"));
+        }
+        let own = settings.text("remote.log.storage.manager.impl.prefix");
+        let has_apart = settings.iter().any(|it| it.name.starts_with(apart));
+        let prefix = match has_apart {
+            true => apart,
+            false => own.unwrap_or("rsm.config."),
+        };
+        Plugin { settings, prefix }.bucket(url.to_owned(), false)
+    }
+
     fn text(&self, name: &str) -> Option<&str> {
         self.settings.text(&format!("{}{name}", self.prefix))
     }

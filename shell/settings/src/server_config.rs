@@ -56,6 +56,8 @@ pub struct ServerConfig {
     pub bucket: Option<crate::BucketConfig>,
     /// `chronik.remote.attach.urls`, in its order.
     pub attachable: Vec<crate::BucketConfig>,
+    /// `chronik.staging.url`.
+    pub staging: Option<crate::BucketConfig>,
     /// How long a graceful stop may take.
     pub shutdown_timeout: Duration,
     /// `chronik.removed.exit.enable`.

@@ -1,6 +1,7 @@
 //! Where a client reaches the brokers: on the listener of the name that it used here.
 //!
-//! A forwarding listener shows this node as the only broker, and as the leader of every partition that has one.
+//! A forwarding listener shows this node as the only broker, and as the leader of every partition that has one. For a
+//! staged topic, any listener shows a client a replica in its rack.
 
 use chronik_controller::{Cause, PartitionImage, TopicImage};
 use chronik_messages::{ClusterView, Identity};
@@ -16,15 +17,18 @@ pub(crate) struct Addresses<'a> {
     pub(crate) identity: &'a Identity,
     /// Index into [`Identity::listeners`].
     pub(crate) listener: usize,
+    /// See [`chronik_messages::Client::rack`].
+    pub(crate) rack: Option<&'a str>,
 }
 
 impl<'a> Context<'a> {
     /// The cluster as the client of this request sees it.
-    pub(crate) const fn addresses(&self) -> Addresses<'a> {
+    pub(crate) fn addresses(&self) -> Addresses<'a> {
         Addresses {
             view: self.view,
             identity: self.identity,
             listener: self.client.listener,
+            rack: self.client.rack.as_deref(),
         }
     }
 }
@@ -86,6 +90,20 @@ impl<'a> Addresses<'a> {
         self.leader(partition)
     }
 
+    /// The node to which the client is to send its batches and its Fetch (rule Z8).
+    ///
+    /// # Errors
+    /// Those of [`Self::shown_leader`].
+    pub(crate) fn entry(
+        self,
+        topic: &TopicImage,
+        partition: &PartitionImage,
+    ) -> Result<NodeEndpoint<'a>, ErrorCode> {
+        let leader = self.shown_leader(topic, partition)?;
+        let near = (self.rack).and_then(|rack| self.view.stand_in(topic.id, partition, rack));
+        Ok(near.and_then(|it| self.endpoint(it)).unwrap_or(leader))
+    }
+
     /// The replicas of a partition whose brokers are fenced or lack the listener.
     pub(crate) fn offline_replicas(self, partition: &PartitionImage) -> Vec<NodeId> {
         let is_offline = |id: &NodeId| !self.is_live(*id) || self.endpoint(*id).is_none();
@@ -113,7 +131,7 @@ impl<'a> Addresses<'a> {
         }
         let topic = self.view.image.topic(partition.topic_id)?;
         let state = topic.partition(partition.partition)?;
-        let leader = self.shown_leader(topic, state).ok()?;
+        let leader = self.entry(topic, state).ok()?;
         if is_elsewhere && leader.node_id == self.identity.node_id {
             return None;
         }

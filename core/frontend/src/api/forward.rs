@@ -31,6 +31,7 @@ use super::add_partitions_to_txn::BROKERS_VERSION;
 use super::offset_fetch::MANY_GROUPS;
 use super::support::{ReplyTo, decode, find_topic};
 use super::{Context, HandlerError, Outcome, Request, Way};
+use crate::staging::StagedParts;
 use entries::{Entries, List, OffsetsById};
 pub(crate) use records::MAX_FETCH_BYTES;
 pub(super) use records::{fetch_leaders, produce_leaders};
@@ -75,7 +76,7 @@ pub(crate) type Answerer = fn(Incoming<'_>) -> Planned;
 /// `None` if this node serves the request as on any listener. An error means that the request is malformed.
 pub(crate) type Planned = Result<Option<Plan>, HandlerError>;
 
-/// A request that came in on a forwarding listener. Except for Produce and Fetch it travels as the client wrote it, and
+/// A request that may have to be forwarded. Except for Produce and Fetch it travels as the client wrote it, and
 /// each node refuses the parts that it does not own.
 pub(crate) struct Incoming<'a> {
     pub(crate) context: &'a Context<'a>,
@@ -83,6 +84,9 @@ pub(crate) struct Incoming<'a> {
     /// The request without its length prefix.
     pub(crate) frame: &'a Bytes,
     pub(crate) ways: &'a mut Ways,
+    /// It came in on a forwarding listener. Otherwise Produce and Fetch go on only where this node stands in for a leader.
+    pub(crate) forwards: bool,
+    pub(crate) staged: &'a StagedParts,
     /// Earlier batches of the connection may still be on their way to this node, and later ones must not overtake them.
     pub(crate) has_own_tunnel: bool,
     /// The most bytes that the quota of the client lets one Fetch bring.

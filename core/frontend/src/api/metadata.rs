@@ -333,7 +333,7 @@ fn describe_partition(
     };
     let is_refused = context.refusals.binary_search(&id).is_ok();
     let successor = is_refused.then(|| addresses.successor(id)).flatten();
-    let (error, leader) = match addresses.shown_leader(topic, partition) {
+    let (error, leader) = match addresses.entry(topic, partition) {
         Ok(leader) => (
             ErrorCode::None,
             BrokerId(successor.unwrap_or(leader).node_id.0),

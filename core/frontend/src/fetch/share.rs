@@ -83,7 +83,8 @@ impl ShareRequests {
         // Replies leave in order, and this one must not wait for records that may never come.
         self.end_waits(cx, id, None);
         let connection = cx.connections.of_request(id);
-        let may_forward = connection.forwards && !asked.is_forwarded;
+        connection.is_routed |= cx.env.may_stand_in(&connection.client);
+        let may_forward = connection.uses_tunnels() && !asked.is_forwarded;
         connection.barrier = may_forward;
         connection.lent.get_or_insert_default().take_back(&asked);
         let ticket = cx.connections.push(id, Slot::Share);
@@ -269,8 +270,9 @@ impl ShareRequests {
             return pending.acknowledge(cx);
         }
         let readable = pending.readable(cx, &session);
+        let forwards = cx.connections.of_request(ticket.connection).forwards;
         if pending.client_id.is_some()
-            && forwarded::leads_not_all(&cx.env.view, &session, &pending.asked)
+            && forwarded::needs_others(&cx.env.view, forwards, &session, &pending.asked)
         {
             return pending.forward(cx, forwarding, &session, readable);
         }
@@ -278,7 +280,7 @@ impl ShareRequests {
         if !readable.is_empty() {
             let mut wants = pending.asked.wants;
             // To keep its limit, such a client asks one node at a time. Behind a forwarding listener it sees only one.
-            let is_direct = pending.client_id.is_none() && !pending.asked.is_forwarded;
+            let is_direct = !forwards && !pending.asked.is_forwarded;
             if is_direct && wants.is_record_limit && has_other_leaders(&cx.env.view, &readable) {
                 wants.max_wait_ms = wants.max_wait_ms.min(PARTIAL_WAIT_MS);
             }

@@ -12,6 +12,7 @@ use chronik_protocol::produce::{ProduceEnvelope, ProducePartition, ProduceReques
 use super::Terms;
 use super::check::TopicChecks;
 use super::slot::{Arrival, Part, PartResult, Parts, ProduceSlot, TopicLabel};
+use super::source::Source;
 use crate::{CloseReason, Frontend, FrontendOutput};
 
 /// The newest request whose only batch was taken. The next one is likely to differ in its records alone.
@@ -51,7 +52,14 @@ impl Frontend {
             records: Some(records),
         };
         let checks = TopicChecks::new(view, &cached.topic, now, &cached.terms);
-        let checked = checks.check(ticket, arrival.waits_for(), partition, scratch);
+        let mut source = Source {
+            now: now.mono,
+            env: &self.env,
+            connection: self.connections.of_request(id),
+            staged: &self.staged,
+            racks: &mut self.racks,
+        };
+        let checked = source.check(&checks, (ticket, arrival.waits_for()), partition, scratch);
         let part = Part {
             topic: TopicLabel::Known(Arc::clone(&cached.topic)),
             topic_number: 0,

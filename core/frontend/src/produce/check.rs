@@ -11,7 +11,7 @@ use chronik_model::batch::{
 };
 use chronik_model::compression::{Codec, DecompressLimits, Decompressor};
 use chronik_model::config::{TimestampType, TopicCompression, TopicConfig};
-use chronik_model::{ErrorCode, Now, Offset, TopicPartition, mutant};
+use chronik_model::{ErrorCode, Now, Offset, TopicId, TopicPartition, mutant};
 use chronik_protocol::produce::ProducePartition;
 
 use super::Terms;
@@ -44,6 +44,10 @@ impl<'a> TopicChecks<'a> {
             },
             transaction: terms.transaction.as_ref(),
         }
+    }
+
+    pub(super) const fn topic_id(&self) -> TopicId {
+        self.topic.id
     }
 
     /// The topic, if it has schema validation.
@@ -92,6 +96,7 @@ impl<'a> TopicChecks<'a> {
             batch,
             header,
             append_time: self.config.message_timestamp_type == TimestampType::LogAppendTime,
+            staged: None,
         })
     }
 }
@@ -205,7 +210,7 @@ fn check_compactable(
 }
 
 /// The codec and the level that a topic asks for, if its batches are to be packed anew.
-fn other_codec(config: &TopicConfig, produced: Codec) -> Option<(Codec, Option<i32>)> {
+pub(crate) fn other_codec(config: &TopicConfig, produced: Codec) -> Option<(Codec, Option<i32>)> {
     let wanted = match config.compression {
         TopicCompression::Producer => return None,
         TopicCompression::Uncompressed => (Codec::None, None),

@@ -98,17 +98,13 @@ impl Frontend {
         Some((in_flight, inflow.counts))
     }
 
-    /// Lets a paused connection go on if it may. Returns whether it is still paused.
+    /// Ends the pause of a connection if it may go on. Returns whether it is still paused.
     pub(crate) fn stays_paused(&mut self, now: Mono, id: ConnectionId) -> bool {
         let Some(Connection { inflow, .. }) = self.connections.get(id) else {
             return false;
         };
         let flow = inflow.flow.as_mut().expect("a full window was the cause");
         let may_go_on = |at: &mut Mono| flow.has_room(now) || now.since(*at) >= LONGEST_PAUSE;
-        if inflow.paused_at.take_if(may_go_on).is_none() {
-            return true;
-        }
-        self.connections.look_at(id);
-        false
+        inflow.paused_at.take_if(may_go_on).is_none()
     }
 }

@@ -5,6 +5,7 @@ use chronik_messages::{ProducePart, ShardId, ShardRequest};
 use chronik_model::batch::BatchHeader;
 use chronik_model::{ErrorCode, TopicPartition};
 use chronik_protocol::produce::{ProducePartition, ProduceRequest};
+use chronik_protocol::staging::Stub;
 
 use super::slot::{Part, Parts, TopicLabel};
 use crate::FrontendOutput;
@@ -48,7 +49,9 @@ pub(super) fn of_held(part: &ProducePart, error: ErrorCode) -> Option<Setback> {
 
 fn setback((part, batch): (&Part, ProducePartition)) -> Option<Setback> {
     let error = part.result.error()?;
-    let header = BatchHeader::parse(&batch.records?).ok()?;
+    let records = batch.records?;
+    let records = Stub::decode(&records).map_or(records, |stub| stub.batch);
+    let header = BatchHeader::parse(&records).ok()?;
     let topic = match &part.topic {
         TopicLabel::Known(topic) => TopicKey::Id(topic.id),
         TopicLabel::Id(id) => TopicKey::Id(*id),

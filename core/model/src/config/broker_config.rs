@@ -9,7 +9,9 @@ use super::layers::lookup;
 use super::share::ShareSettings;
 use super::streams::StreamsSettings;
 use super::topic_config::number;
-use super::{Layers, RegistrySettings, RemoteSettings, broker_key, validate};
+use super::{
+    Layers, RackNetwork, RegistrySettings, RemoteSettings, StagingSettings, broker_key, validate,
+};
 
 /// The effective values of one broker that are not defaults of topics. Times are in milliseconds
 /// where the name does not say otherwise.
@@ -69,6 +71,10 @@ pub struct BrokerConfig {
     pub cluster: ClusterSettings,
     /// Tiered storage.
     pub remote: RemoteSettings,
+    /// Replication through a bucket.
+    pub staging: StagingSettings,
+    /// The racks of clients by their addresses.
+    pub rack_networks: Vec<RackNetwork>,
     /// The schema registry.
     pub registry: RegistrySettings,
 }
@@ -298,6 +304,9 @@ impl BrokerConfig {
             network: network(&broker),
             cluster: cluster(&broker),
             remote: remote(&broker),
+            staging: staging(&broker),
+            rack_networks: RackNetwork::parse_all(&broker.text("chronik.rack.networks"))
+                .unwrap_or_default(),
             registry: RegistrySettings {
                 id_floor: broker.number(crate::schema_ids::FLOOR_KEY),
                 is_topic_deletable: broker.flag("chronik.registry.topic.delete.enable"),
@@ -338,6 +347,16 @@ fn remote(broker: &Broker<'_>) -> RemoteSettings {
         fetch_max_wait: millis("remote.fetch.max.wait.ms"),
         list_offsets_timeout: millis("remote.list.offsets.request.timeout.ms"),
         followers_skip_tiered: broker.flag("follower.fetch.last.tiered.offset.enable"),
+    }
+}
+
+fn staging(broker: &Broker<'_>) -> StagingSettings {
+    let millis = |name| Duration::from_millis(broker.number(name));
+    let timeout = millis("chronik.staging.timeout.ms");
+    StagingSettings {
+        has_bucket: !broker.text(StagingSettings::URL_KEY).is_empty(),
+        linger: millis("chronik.staging.linger.ms").min(timeout / 2),
+        timeout,
     }
 }
 

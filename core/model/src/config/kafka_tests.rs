@@ -97,7 +97,7 @@ fn keys_are_those_of_kafka() {
 /// The rule of a key as Kafka prints it.
 fn rule_of(key: &ConfigKey) -> String {
     match key.validator {
-        Validator::Any | Validator::PartitionSpec => String::new(),
+        Validator::Any | Validator::PartitionSpec | Validator::RackNetworks => String::new(),
         Validator::Range { min, max: i64::MAX } => format!("[{min},...]"),
         Validator::Range { min, max } => format!("[{min},...,{max}]"),
         Validator::RangeOr { min, max, or } => format!("[{min},...,{max}] or {or}"),

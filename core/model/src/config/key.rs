@@ -145,6 +145,8 @@ pub enum Validator {
     ThrottledReplicas,
     /// The fields of an Iceberg partition spec, or the empty text.
     PartitionSpec,
+    /// A list of `RACK=ADDRESS/BITS`.
+    RackNetworks,
 }
 
 /// Whether and where a broker value can change while the broker runs (KIP-226).

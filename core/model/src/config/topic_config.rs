@@ -28,6 +28,8 @@ pub struct TopicConfig {
     pub delete_retention_ms: i64,
     /// Share groups may write dead letters to it (`errors.deadletterqueue.group.enable`).
     pub takes_dead_letters: bool,
+    /// Its records go through the staging bucket (`chronik.staging.enable`).
+    pub is_staged: bool,
     /// Records between two syncs; 1 syncs before each acknowledgement.
     pub flush_messages: u64,
     /// Longest time before a sync; `None` for no limit.
@@ -119,6 +121,7 @@ impl TopicConfig {
             compression_zstd_level: topic.number("compression.zstd.level"),
             delete_retention_ms: topic.number("delete.retention.ms"),
             takes_dead_letters: topic.is_on("errors.deadletterqueue.group.enable"),
+            is_staged: topic.is_on(super::StagingSettings::TOPIC_KEY),
             flush_messages: topic.number("flush.messages"),
             flush_ms: topic.limit("flush.ms").filter(|limit| *limit != i64::MAX),
             hold: TopicHold::of(&topic),
@@ -260,6 +263,7 @@ mod tests {
             compression_zstd_level: 3,
             delete_retention_ms: 86_400_000,
             takes_dead_letters: false,
+            is_staged: false,
             flush_messages: 1,
             flush_ms: None,
             hold: TopicHold {

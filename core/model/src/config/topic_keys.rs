@@ -42,6 +42,8 @@ config_keys! { TOPIC:
     "chronik.search.enable" Boolean ["false"] ANY, PerTopic Honoured
         "Keeps an index of the topic's words, keys and headers, so that a search reads little; without it a search scans."
         <- "chronik.search.enable" Same;
+    "chronik.staging.enable" Boolean ["false"] ANY, PerTopic Honoured
+        "Replicates the topic through the bucket of chronik.staging.url, and keeps its clients in their racks. An acknowledgement then takes about 300 ms.";
     "chronik.table.enable" Boolean ["false"] ANY, PerTopic Honoured
         "Writes the topic to an Apache Iceberg table below chronik.table.url.";
     "chronik.table.flush.timestamp" Long [] at_least(0), PerTopic Honoured Internal

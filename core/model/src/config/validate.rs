@@ -24,7 +24,7 @@ pub enum ConfigError {
         reason: String,
     },
     /// No topic key has this name.
-    #[error("Unknown topic config name: {0}")]
+    #[error("Unknown topic config name: {0}{advice}", advice = advice_on_unknown(.0))]
     UnknownTopicKey(String),
     /// No group key has this name.
     #[error("Unknown group config name: {0}")]
@@ -86,6 +86,14 @@ pub fn validate(key: &ConfigKey, value: &str) -> Result<(), ConfigError> {
     check_type(key.kind, text)
         .and_then(|()| check_rule(&key.validator, text))
         .map_err(|broken| invalid(key.name, broken.item.unwrap_or(shown), broken.reason))
+}
+
+/// What to set in place of a topic key of another broker.
+fn advice_on_unknown(name: &str) -> &'static str {
+    match name {
+        "diskless.enable" => ". To replicate through object storage, set chronik.staging.enable",
+        _ => "",
+    }
 }
 
 /// Checks that the topic key `name` can be set to `value`.
@@ -322,6 +330,9 @@ fn check_rule<'a>(validator: &Validator, text: &'a str) -> Result<(), Broken<'a>
         Validator::PartitionSpec => super::PartitionTerm::parse_all(text)
             .map(drop)
             .map_err(|why| Broken::whole(why.to_owned())),
+        Validator::RackNetworks => super::RackNetwork::parse_all(text)
+            .map(drop)
+            .map_err(Broken::whole),
     }
 }
 

@@ -53,6 +53,8 @@ impl Form<'_> {
             Self::Field("offset gap" | "share states") => FOUR,
             Self::Field("share extension") | Self::Tag(78, 10_001) | Self::Tag(85, 10_003) => FOUR,
             Self::Request(10_018, 0) => FOUR,
+            Self::Envelope(10_022, 0) | Self::Key("chronik.rack.networks" | "chronik.staging.enable") => FOUR,
+            Self::Key("chronik.staging.linger.ms" | "chronik.staging.timeout.ms" | "chronik.staging.url") => FOUR,
             Self::Request(10_019, 0) | Self::Field("token groups") => FOUR,
             Self::Key("chronik.oauthbearer.groups.claim.name") => FOUR,
             Self::Record(4 | 8, 3) | Self::Field("handed over") => FOUR,

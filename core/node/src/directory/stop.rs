@@ -13,7 +13,7 @@
 //!
 //! Where the directory is offline or time is up, the flushes are left out, and the next start replays the journal.
 
-use chronik_messages::{Message, Order, QuorumInput, ShardInput, TrimAnswer};
+use chronik_messages::{Message, Order, QuorumInput, ShardInput, StagingInput, TrimAnswer};
 use chronik_model::{BrokerEpoch, Mono, Now, mutant};
 use chronik_storage::checkpoint::CheckpointPart;
 use chronik_storage::journal::JournalStart;
@@ -93,6 +93,8 @@ impl Directory {
             given_up: false,
         });
         if self.has_peers && !self.offline {
+            // Held requests go on while this node still leads.
+            out.push(Message::Staging(Box::new(StagingInput::Stop)));
             out.push(Message::Quorum(QuorumInput::Leave));
         } else {
             self.drain(out);

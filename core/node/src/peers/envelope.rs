@@ -25,6 +25,7 @@ pub(super) enum Kind {
     Heartbeat = 10_003,
     Status = 10_004,
     Hello = 10_010,
+    Staging = 10_022,
 }
 
 /// What one node tells another on the listener of the quorum.
@@ -81,6 +82,7 @@ pub(super) fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
         Kind::Request,
         Kind::Heartbeat,
         Kind::Status,
+        Kind::Staging,
     ]
     .into_iter();
     let Some(kind) = kinds.find(|kind| (*kind as i16, 0) == (api_key, version)) else {

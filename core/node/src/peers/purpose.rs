@@ -15,6 +15,8 @@ pub(super) enum Purpose {
     Votes,
     /// Raft's snapshots.
     Snapshots,
+    /// The loads of staging, and their answers.
+    Staging,
     /// Requests that only the controller decides.
     Controller,
     /// Fetches of one shard.
@@ -40,7 +42,7 @@ impl Purpose {
     pub(super) const fn is_occasional(self) -> bool {
         matches!(
             self,
-            Self::Calls(..) | Self::Replication(..) | Self::Stream(_) | Self::Reach
+            Self::Calls(..) | Self::Replication(..) | Self::Stream(_) | Self::Reach | Self::Staging
         )
     }
 
@@ -48,7 +50,7 @@ impl Purpose {
     pub(super) fn address(self, peers: &[Peer], node_id: NodeId) -> Option<&PeerAddress> {
         let peer = peers.iter().find(|peer| peer.node_id == node_id)?;
         match self {
-            Self::Votes | Self::Snapshots | Self::Controller => Some(&peer.quorum),
+            Self::Votes | Self::Snapshots | Self::Staging | Self::Controller => Some(&peer.quorum),
             Self::Replication(..) | Self::Stream(_) | Self::Calls(..) | Self::Reach => {
                 peer.brokers.as_ref()
             }
@@ -73,7 +75,11 @@ pub(super) fn answer(
             let reply = frame.and_then(|frame| read_answer(&frame));
             Message::Quorum(QuorumInput::Answered(waiting.number, reply))
         }
-        Purpose::Votes | Purpose::Snapshots | Purpose::Stream(_) | Purpose::Reach => return None,
+        Purpose::Votes
+        | Purpose::Snapshots
+        | Purpose::Staging
+        | Purpose::Stream(_)
+        | Purpose::Reach => return None,
     }))
 }
 

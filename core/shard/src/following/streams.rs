@@ -218,6 +218,7 @@ impl Shard {
         }
         self.replicas
             .detach_kept(&mut entries, frame.map_or(0, Bytes::len));
+        self.replicas.join_pushed(leader, &mut entries);
         for (entry, place) in entries.iter().zip(places) {
             self.take_entry(leader, place, entry, out);
         }

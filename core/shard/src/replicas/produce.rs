@@ -22,7 +22,7 @@ use super::Replicas;
 use crate::ShardOutputs;
 use crate::mirror::LedMirror;
 use crate::parked::{Parked, ParkedAnswer};
-use crate::partition::ParkedProduce;
+use crate::partition::{ParkedProduce, Partition};
 
 /// A batch that stands in the log, now or since an earlier try.
 struct Appended {
@@ -231,7 +231,7 @@ impl Replicas {
             {
                 return Err(ErrorCode::ThrottlingQuotaExceeded);
             }
-            if (!self.setbacks.is_empty() || led.is_new(now.mono))
+            if (!self.setbacks.is_empty() || self.doubts_gaps(now, led))
                 && let Some(error) = self.cause_of_hidden_gap(now, slot, part)
             {
                 return Err(error);
@@ -262,9 +262,8 @@ impl Replicas {
         if self.held_log(slot).producers.len() > producers {
             self.growth.add_producer();
         }
-        if let Some(partition) = self.partition_mut(slot) {
-            partition.traffic.appended(&part.header, part.batch.len());
-        }
+        self.led_mut(slot)
+            .note_appended(now.mono, part, placement.base_offset);
         Ok(Appended {
             slot,
             base_offset: placement.base_offset,
@@ -332,13 +331,20 @@ impl Replicas {
         }
     }
 
+    /// Whether producers may come from another node. Those of a staged topic change their entry node within a leader epoch.
+    #[inline]
+    fn doubts_gaps(&self, now: Now, led: &Partition) -> bool {
+        let is_staged = || self.view().is_staged(led.partition.topic_id);
+        led.is_new(now.mono) || (is_staged() && !mutant!(StagedGapNotDoubted))
+    }
+
     /// An error, if another node may have refused the batch before this one. Unlike `NOT_LEADER_OR_FOLLOWER`, the code
     /// promises that nothing was appended.
     fn doubt(&mut self, now: Now, part: &ProducePart) -> Option<ErrorCode> {
         let led = self.led(*self.slots.get(&part.partition)?);
         let stream = stream_of(part, TopicKey::Id(part.partition.topic_id))?;
         // Without an answer there is no retry.
-        let is_doubted = led.is_new(now.mono)
+        let is_doubted = self.doubts_gaps(now, led)
             && part.acks != Acks::None
             && self.setbacks.doubt(stream, part.header.base_sequence());
         is_doubted.then_some(ErrorCode::NotEnoughReplicas)

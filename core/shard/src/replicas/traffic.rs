@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_messages::{ClusterView, FetchedPart, Noted, NotedTraffic};
 use chronik_model::batch::BatchHeader;
+use chronik_model::staging::RackBytes;
 use chronik_model::{TopicId, TopicPartition};
 
 use super::Replicas;
@@ -63,14 +64,26 @@ impl Traffic {
 impl Replicas {
     pub(crate) fn count(&mut self, noted: &[Noted]) {
         for Noted { partition, what } in noted {
-            let Some(traffic) = self.traffic_of(*partition) else {
-                continue;
-            };
-            match what {
-                NotedTraffic::Refused => traffic.refused(),
-                NotedTraffic::Sent(bytes) => traffic.bytes_out += bytes,
+            match (*what, self.traffic_of(*partition)) {
+                (NotedTraffic::Refused, Some(traffic)) => traffic.refused(),
+                (NotedTraffic::Sent(bytes), Some(traffic)) => traffic.bytes_out += bytes,
+                (NotedTraffic::Refused | NotedTraffic::Sent(_), None) => {}
+                (NotedTraffic::Racks(kind, bytes), _) => {
+                    self.count_rack_bytes(partition.topic_id, kind, bytes);
+                }
             }
         }
+    }
+
+    pub(crate) fn count_rack_bytes(&mut self, topic: TopicId, kind: RackBytes, bytes: u64) {
+        if bytes > 0 {
+            *self.rack_bytes.entry((topic, kind)).or_default() += bytes;
+        }
+    }
+
+    /// What each topic has moved between racks since the start.
+    pub(crate) const fn rack_bytes(&self) -> &BTreeMap<(TopicId, RackBytes), u64> {
+        &self.rack_bytes
     }
 
     pub(crate) fn count_read(&mut self, partition: TopicPartition, fetched: &FetchedPart) {
@@ -93,6 +106,7 @@ impl Replicas {
     pub(crate) fn forget_traffic(&mut self, view: &ClusterView) {
         let exists = |id| view.image.topic(id).is_some();
         self.unled_traffic.retain(|id, _| exists(*id));
+        self.rack_bytes.retain(|(id, _), _| exists(*id));
     }
 
     #[cold]

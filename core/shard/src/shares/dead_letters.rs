@@ -266,6 +266,7 @@ pub(crate) fn append_letters(
     }
     let config = replicas.view().topic_config(partition.topic_id);
     let part = ProducePart {
+        staged: None,
         ticket: Ticket {
             frontend: OWN_FRONTEND,
             connection: ConnectionId {

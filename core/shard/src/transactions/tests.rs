@@ -144,6 +144,7 @@ impl Bench {
         builder.append(5, None, Some(&vec![0; bytes]), &[]).unwrap();
         let batch = Bytes::from(builder.finish().unwrap());
         ShardRequest::Produce(ProducePart {
+            staged: None,
             ticket: self.ticket(),
             acks: Acks::All,
             partition: self.partition(index),

@@ -166,6 +166,7 @@ impl Control {
                 | Message::Status(..)
                 | Message::Tier(_)
                 | Message::Remote(_)
+                | Message::Staging(_)
                 | Message::Process(_) => {
                     self.hub.carry([message]);
                 }

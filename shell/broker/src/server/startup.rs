@@ -44,6 +44,7 @@ use crate::journal::{Journal, JournalHandle};
 use crate::links::fetcher::Fetcher;
 use crate::logging;
 use crate::remote::Bucket;
+use crate::staging::StagingBucket;
 
 /// Requests of one connection that may wait for their replies.
 const MAX_PIPELINED: usize = 256;
@@ -59,7 +60,7 @@ pub(super) struct Startup<'a> {
     pub(super) sockets: Sockets,
     pub(super) stores: Loaded,
     pub(super) logins: logins::Listeners,
-    pub(super) bucket: Option<Bucket>,
+    pub(super) buckets: (Option<Bucket>, Option<StagingBucket>),
     pub(super) clock: Clock,
     pub(super) events_in: Sender<HubEvent>,
     pub(super) events: Receiver<HubEvent>,
@@ -90,7 +91,7 @@ impl Startup<'_> {
             config.data_dir.clone(),
             spare,
         );
-        start_remote(&hub, self.bucket, config, &identity, seed)?;
+        start_buckets(&hub, self.buckets, config, &identity, seed)?;
         let (disk, lock) = data.into_parts();
         let directory = (started.directory, disk);
         let (events, timeout) = (self.events, config.shutdown_timeout);
@@ -142,9 +143,9 @@ impl Startup<'_> {
 }
 
 /// `seed` comes from the operating system.
-fn start_remote(
+fn start_buckets(
     hub: &Arc<Hub>,
-    bucket: Option<Bucket>,
+    (bucket, staging): (Option<Bucket>, Option<StagingBucket>),
     config: &ServerConfig,
     identity: &Identity,
     seed: u64,
@@ -152,6 +153,9 @@ fn start_remote(
     if let Some(bucket) = bucket {
         let (cluster_id, data_dir) = (identity.cluster_id.clone(), config.data_dir.clone());
         spawn("remote", bucket.attach(hub, seed, cluster_id, data_dir))?;
+    }
+    if let Some(staging) = staging {
+        spawn("staging", staging.attach(hub, seed))?;
     }
     Ok(())
 }

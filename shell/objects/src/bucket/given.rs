@@ -59,8 +59,8 @@ impl Given<'_> {
     /// The operator does not let the platform be asked.
     pub(super) fn allows_platform(&self, needs: &str) -> Result<(), String> {
         match self.user {
-            User::Tier | User::Table if self.settings.may_ask_platform => Ok(()),
-            User::Tier | User::Table => Err(format!(
+            User::Tier | User::Staging | User::Table if self.settings.may_ask_platform => Ok(()),
+            User::Tier | User::Staging | User::Table => Err(format!(
                 "{needs}. To take the role of the instance or pod, give a command the variable CHRONIK_REMOTE_CREDENTIALS=platform, and a node the setting chronik.remote.credentials=platform"
             )),
             User::Backup(_) => Err(needs.to_owned()),

@@ -57,7 +57,7 @@ impl Transport {
         let (silence, transfer_time) = match user {
             User::Backup(timeout) => (timeout, TRANSFER_TIME),
             User::Table => (TABLE_SILENCE, TRANSFER_TIME),
-            User::Tier => (TIER_SILENCE, TIER_TRANSFER_TIME),
+            User::Tier | User::Staging => (TIER_SILENCE, TIER_TRANSFER_TIME),
         };
         let http = Http::to(url, || Ok([system_roots(), also_trusted()?].concat()))?;
         let client = http.client(transfer_time + silence);
@@ -161,7 +161,7 @@ impl Transport {
         let (most_bytes, bound) = match self.user {
             User::Backup(_) => (MAX_FILE_BYTES, "any file of a backup has"),
             User::Table => (part.unwrap_or(MAX_FILE_BYTES), "it was asked for"),
-            User::Tier => (part.unwrap_or(MAX_TIER_TEXT_BYTES), "it was asked for"),
+            User::Tier | User::Staging => (part.unwrap_or(MAX_TIER_TEXT_BYTES), "it was asked for"),
         };
         // The caller has reserved the memory of a part, and a buffer that grows would take up to twice as much.
         let expected = part.min(answer.content_length()).unwrap_or(0);

@@ -8,25 +8,12 @@ use crate::settings::Settings;
 
 /// One for each address in `chronik.remote.attach.urls`, in its order.
 ///
-/// Their keys are those of the node's own bucket, unless it has any below `rsm.config.attach.`. The two sets are never mixed,
-/// or a secret of one could go to the endpoint of the other.
+/// Their keys are those of the node's own bucket, unless it has any below `rsm.config.attach.`.
 pub(crate) fn attachable(settings: &Settings, failure: &mut ConfigFailure) -> Vec<BucketConfig> {
     let Some(list) = settings.get(Source::URLS_KEY) else {
         return Vec::new();
     };
-    let own = settings.text("remote.log.storage.manager.impl.prefix");
-    let own = own.unwrap_or("rsm.config.");
-    let apart = "rsm.config.attach.";
-    let has_apart = settings.iter().any(|it| it.name.starts_with(apart));
-    let prefix = if has_apart { apart } else { own };
-    let plugin = Plugin { settings, prefix };
-    let bucket = |url: &str| {
-        // The address goes into the metadata log and into catalogs.
-        if url.contains("://") && url.contains(['@', '?']) {
-            return Err(format!("an address may not hold keys: set {apart}*"));
-        }
-        plugin.bucket(url.to_owned(), false)
-    };
+    let bucket = |url: &str| Plugin::other_bucket(settings, "rsm.config.attach.", url);
     let buckets: Result<_, _> = Source::urls_in(&list.value).map(bucket).collect();
     buckets.unwrap_or_else(|why| {
         failure.add(format!("{}: {why}", Source::URLS_KEY));

@@ -178,7 +178,7 @@ impl Node {
         match message {
             Message::Shard(shard, input) => self.step_shard(usize::from(shard.0), input),
             Message::Frontend(_, input) => self.step_frontend(input),
-            Message::Status(..) | Message::Tier(_) | Message::Remote(_) => {}
+            Message::Status(..) | Message::Tier(_) | Message::Remote(_) | Message::Staging(_) => {}
             Message::Suspect(node_id) => self.step_frontend(FrontendInput::Suspect(node_id)),
             Message::Published(view) => {
                 self.view = Some(Arc::clone(&view));
@@ -301,6 +301,7 @@ impl Node {
             FrontendOutput::Audit(_) | FrontendOutput::Loggers(_) | FrontendOutput::Notice(..) => {}
             FrontendOutput::Directory(_) => unreachable!("nobody asks for a stop"),
             FrontendOutput::Tunnel(..) => panic!("no listener forwards here"),
+            FrontendOutput::Stage(_) => panic!("no topic is staged here"),
             FrontendOutput::Volume(ticket)
             | FrontendOutput::Status(ticket, _)
             | FrontendOutput::Registry(ticket, _)

@@ -108,7 +108,7 @@ impl Node {
                 Message::Frontend(frontend, input) => {
                     self.tell_frontend(stage, moment, (from, frontend.0), input);
                 }
-                Message::Status(..) => {}
+                Message::Status(..) | Message::Staging(_) => {}
                 Message::Suspect(node_id) => {
                     for frontend in 0..self.frontend_count {
                         let input = FrontendInput::Suspect(node_id);
@@ -329,6 +329,7 @@ impl Node {
                     ticket,
                 });
             }
+            FrontendOutput::Stage(_) => panic!("no topic is staged here"),
             FrontendOutput::Volume(ticket)
             | FrontendOutput::Status(ticket, _)
             | FrontendOutput::Registry(ticket, _)

@@ -1,4 +1,4 @@
-//! Produce and Fetch are divided by leader. Batches travel unchanged, so each leader checks sequences as ever.
+//! Produce and Fetch are divided by leader. Batches travel unchanged or as stubs, so each leader checks sequences as ever.
 //!
 //! Leader hints are left out of the reply: they name nodes that the client can not reach.
 
@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use chronik_messages::ClusterView;
+use chronik_model::batch::HEADER_BYTES;
 use chronik_model::rights::Operation::{self, Read, Write};
-use chronik_model::{ErrorCode, NodeId, TopicId, mutant};
+use chronik_model::staging::Staged;
+use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicId, TopicPartition, mutant};
 use chronik_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use chronik_protocol::messages::fetch_response::{self, FetchableTopicResponse, PartitionData};
 use chronik_protocol::messages::produce_request::{PartitionProduceData, TopicProduceData};
@@ -18,9 +20,10 @@ use chronik_protocol::messages::{
     Encodable, FetchRequest, FetchResponse, ProduceRequest, ProduceResponse, TopicName,
     TransactionalId, encode_request, uuid,
 };
+use chronik_protocol::staging::Stub;
 use chronik_protocol::{RequestHeader, TopicRef, fetch, produce};
 
-use super::{ANSWER_MS, Frames, Incoming, Manner, Plan, Planned, leaders, owned_by, replace};
+use super::{ANSWER_MS, Frames, Incoming, Manner, Plan, Planned, Ways, leaders, owned_by, replace};
 use crate::api::support::{ReplyTo, text};
 use crate::api::{Context, HandlerError, Request};
 use crate::refuse_whole;
@@ -34,22 +37,23 @@ pub(in crate::api) fn produce_leaders(incoming: Incoming<'_>) -> Planned {
     let asked = produce::ProduceRequest::decode(request.body, request.version)?;
     let mut division = Division::default();
     let mut merged = ProduceResponse::default();
-    let mut is_any_turned = false;
+    let (mut is_any_turned, mut numbers) = (false, 0..);
     for topic in asked.topics.clone() {
         let (name, id) = label(topic.topic);
-        let leader_of = owners(context, Write, topic.topic);
-        let parts = topic.partitions.map(|part| {
-            let index = part.index.0;
-            let mut leader = leader_of(index);
-            let records = part.records.as_deref().unwrap_or_default();
-            if incoming
-                .ways
-                .would_turn((topic.topic, index), records, leader)
-            {
+        let owner_of = owners(context, Write, topic.topic);
+        let parts = topic.partitions.zip(&mut numbers).map(|(part, number)| {
+            let (index, records) = (part.index.0, part.records.unwrap_or_default());
+            let mut leader = owner_of(index, &mut |it| writer(context, incoming.forwards, it));
+            // The other end of a tunnel trusts a stub.
+            if Stub::begins(&records) && !mutant!(ClientReferenceForwarded) {
+                leader = Err(ErrorCode::CorruptMessage);
+            }
+            if (incoming.ways).would_turn((topic.topic, index), &records, leader) {
                 (leader, is_any_turned) = (Err(ErrorCode::NotLeaderOrFollower), true);
             }
+            let records = for_leader(context, leader, incoming.staged.get(number), records);
             let data = PartitionProduceData::default().with_index(index);
-            (index, leader, data.with_records(part.records))
+            (index, leader, data.with_records(Some(records)))
         });
         let head = TopicProduceData::default()
             .with_name(name.clone())
@@ -104,6 +108,10 @@ pub(in crate::api) fn produce_leaders(incoming: Incoming<'_>) -> Planned {
 pub(in crate::api) fn fetch_leaders(incoming: Incoming<'_>) -> Planned {
     let (context, request) = (incoming.context, incoming.request);
     let asked = fetch::FetchRequest::decode(request.body, request.version)?;
+    // Only this node knows a session. A forwarding listener opens none, so its frontend refuses such a Fetch.
+    if !matches!(asked.session_epoch, -1 | 0) {
+        return Ok(None);
+    }
     let mut division = Division::default();
     let mut merged = FetchResponse::default();
     let mut seen: BTreeMap<_, BTreeSet<i32>> = BTreeMap::new();
@@ -112,8 +120,15 @@ pub(in crate::api) fn fetch_leaders(incoming: Incoming<'_>) -> Planned {
         // A leader answers once for a partition that is named twice.
         let seen = seen.entry((name.clone(), id)).or_default();
         let parts = topic.partitions.filter(|part| seen.insert(part.index.0));
-        let leader_of = owners(context, Read, topic.topic);
-        let parts = parts.map(|part| (part.index.0, leader_of(part.index.0), wanted(&part)));
+        let owner_of = owners(context, Read, topic.topic);
+        let parts = parts.map(|part| {
+            let mut reader = |it| reader(context, incoming.forwards, incoming.ways, it);
+            (
+                part.index.0,
+                owner_of(part.index.0, &mut reader),
+                wanted(&part),
+            )
+        });
         let head = FetchTopic::default()
             .with_topic(name.clone())
             .with_topic_id(uuid(id));
@@ -125,8 +140,7 @@ pub(in crate::api) fn fetch_leaders(incoming: Incoming<'_>) -> Planned {
             .responses
             .push(topic.with_partitions(found.into_iter().map(unread).collect()));
     }
-    // This listener opens no sessions, so the frontend refuses a Fetch that continues one.
-    if division.is_local(context.view) || !matches!(asked.session_epoch, -1 | 0) {
+    if division.is_local(context.view) {
         return Ok(None);
     }
     // An error is told at once.
@@ -163,22 +177,78 @@ pub(in crate::api) fn fetch_leaders(incoming: Incoming<'_>) -> Planned {
     }))
 }
 
-/// As [`leaders`]. A topic that the client is refused goes to this node, which says so whether the topic exists or not.
+/// Which node is asked for a partition; `None` for its leader.
+type Choice<'a> = &'a mut dyn FnMut(TopicPartition) -> Option<NodeId>;
+
+/// As [`leaders`], unless another node is chosen. A topic that the client is refused goes to this node, which says so
+/// whether the topic exists or not.
 fn owners<'a>(
     context: &Context<'a>,
     operation: Operation,
     topic: TopicRef<'_>,
-) -> impl Fn(i32) -> Result<NodeId, ErrorCode> + use<'a> {
-    let is_refused =
-        context.topic(operation, topic).err() == Some(ErrorCode::TopicAuthorizationFailed);
+) -> impl Fn(i32, Choice<'_>) -> Result<NodeId, ErrorCode> + use<'a> {
+    let found = context.topic(operation, topic).map(|it| it.id);
     let (own, leader_of) = (context.view.node_id, leaders(context.view, topic));
-    move |index| {
-        if is_refused {
-            Ok(own)
-        } else {
-            leader_of(index)
+    move |index: i32, choose: Choice<'_>| {
+        if found == Err(ErrorCode::TopicAuthorizationFailed) {
+            return Ok(own);
         }
+        let (topic_id, partition) = (found?, PartitionIndex(index));
+        let leader = leader_of(index)?;
+        Ok(choose(TopicPartition {
+            topic_id,
+            partition,
+        })
+        .unwrap_or(leader))
     }
+}
+
+/// On an ordinary listener this node refuses a batch that it does not stand in for, so that its client looks again.
+fn writer(context: &Context<'_>, forwards: bool, partition: TopicPartition) -> Option<NodeId> {
+    let view = context.view;
+    let stands_in = context.client.rack.is_some() && view.stands_in(partition);
+    (!forwards && !stands_in).then_some(view.node_id)
+}
+
+/// Behind a forwarding listener, a staged partition is read in this node's rack (rule Z12).
+fn reader(
+    context: &Context<'_>,
+    forwards: bool,
+    ways: &mut Ways,
+    partition: TopicPartition,
+) -> Option<NodeId> {
+    let view = context.view;
+    if ways.referred.remove(&partition) {
+        return None;
+    }
+    let reads_near = context.client.is_confined || context.client.rack.is_some();
+    let rack = view.broker.rack.as_deref().filter(|_| reads_near);
+    if !forwards || (rack.is_some() && view.stands_in(partition)) {
+        return Some(view.node_id);
+    }
+    view.stand_in(partition.topic_id, view.image.partition(partition)?, rack?)
+}
+
+/// A stub in place of a staged batch. It has the records too, unless the leader has loaded them (rule Z9).
+fn for_leader(
+    context: &Context<'_>,
+    leader: Result<NodeId, ErrorCode>,
+    staged: Option<&Staged>,
+    mut batch: Bytes,
+) -> Bytes {
+    let now = context.now.mono;
+    let Some((leader, staged)) = leader.ok().zip(staged).filter(|it| it.1.is_usable(now)) else {
+        return batch;
+    };
+    if staged.is_at(now, leader) {
+        batch.truncate(HEADER_BYTES);
+    }
+    let stub = Stub {
+        reference: staged.reference,
+        holders: staged.holders.clone(),
+        batch,
+    };
+    stub.encode()
 }
 
 /// The partitions of a request by leader.

@@ -4,11 +4,11 @@
 //! take a new way: it would arrive behind a gap, and [`chronik_messages::setbacks`] says what harm that does. It is refused, as the
 //! old leader would refuse it on any other listener. The client repeats its batches in order, and those take the new way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_messages::setbacks::{Stream, TopicKey, sequence_behind};
 use chronik_model::batch::BatchHeader;
-use chronik_model::{ErrorCode, NodeId, PartitionIndex};
+use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicPartition};
 use chronik_protocol::TopicRef;
 
 /// Pairs of a producer and a partition that a connection remembers. With one more it forgets all.
@@ -16,7 +16,11 @@ const MAX_STREAMS: usize = 16_384;
 
 /// For each producer and partition of one connection, the node that its last batch went to.
 #[derive(Debug, Default)]
-pub(crate) struct Ways(BTreeMap<Stream, Last>);
+pub(crate) struct Ways {
+    batches: BTreeMap<Stream, Last>,
+    /// The staged partitions whose next Fetch goes to the leader.
+    pub(crate) referred: BTreeSet<TopicPartition>,
+}
 
 #[derive(Debug)]
 struct Last {
@@ -44,24 +48,24 @@ impl Ways {
         let Some(stream) = Stream::of(topic, PartitionIndex(index), &batch) else {
             return false;
         };
-        let turns = self.0.get(&stream).is_some_and(|last| {
+        let turns = self.batches.get(&stream).is_some_and(|last| {
             let is_behind = last.next_sequence == batch.base_sequence();
             is_behind && leader.is_ok_and(|leader| last.node_id != Some(leader))
         });
-        if self.0.len() >= MAX_STREAMS && !self.0.contains_key(&stream) {
-            self.0.clear();
+        if self.batches.len() >= MAX_STREAMS && !self.batches.contains_key(&stream) {
+            self.batches.clear();
         }
         let last = Last {
             next_sequence: sequence_behind(&batch),
             node_id: leader.ok().filter(|_| !turns),
         };
-        self.0.insert(stream, last);
+        self.batches.insert(stream, last);
         turns
     }
 
     /// The tunnel to a node has ended, and what was in it may be lost.
     pub(crate) fn cut(&mut self, node_id: NodeId) {
-        for last in self.0.values_mut() {
+        for last in self.batches.values_mut() {
             last.node_id.take_if(|it| *it == node_id);
         }
     }

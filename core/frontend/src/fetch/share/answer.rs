@@ -6,6 +6,7 @@ use chronik_messages::{
     AcquiredPart, Noted, NotedTraffic, ReplyPiece, ReplyPieces, ShardId, ShardRequest,
 };
 use chronik_model::batch::batches;
+use chronik_model::staging::RackBytes;
 use chronik_model::{ErrorCode, TopicId, TopicPartition};
 use chronik_protocol::messages::encode_response;
 use chronik_protocol::share::{
@@ -185,7 +186,11 @@ impl Pending {
             records += ranges
                 .map(|it| it.last_offset.abs_diff(it.first_offset) + 1)
                 .sum::<u64>();
-            let what = NotedTraffic::Sent(entry.bytes() as u64);
+            let origin = cx.connections.of_request(self.ticket.connection).origin;
+            let (what, sent) = ((partition.topic_id, RackBytes::Consumed), entry.bytes());
+            cx.racks
+                .count_batch(cx.now.mono, origin, what, (sent, sent));
+            let what = NotedTraffic::Sent(sent as u64);
             let sent = ShardRequest::Count(vec![Noted { partition, what }]);
             let shard = ShardId::of(partition, cx.env.config.shard_count);
             cx.out.push(FrontendOutput::Shard(shard, sent));

@@ -1,4 +1,4 @@
-//! Share requests on a forwarding listener. The member's session is here. Each leader gets a ShareFetch with [`FORWARDED_TAG`],
+//! Share requests on a forwarding listener, or at a follower of a staged topic. The member's session is here. Each leader gets a ShareFetch with [`FORWARDED_TAG`],
 //! which needs no epoch: the tunnels of two connections would not keep one in order.
 //!
 //! The leaders are asked at once, and each for a part of the limits, since nothing that they lend may be left out. A last attempt
@@ -234,11 +234,20 @@ fn take(answer: &mut Answer, part: &Part, response: Option<ShareFetchResponse>) 
     }
 }
 
-/// Whether another node leads a partition that the request is about.
-pub(super) fn leads_not_all(view: &ClusterView, session: &Stepped, asked: &Asked) -> bool {
+/// Whether another node leads a partition that the request is about. Unless its listener `forwards`, only a partition
+/// counts in whose leader's place this node stands.
+pub(super) fn needs_others(
+    view: &ClusterView,
+    forwards: bool,
+    session: &Stepped,
+    asked: &Asked,
+) -> bool {
     let of_session = (session.partitions.iter()).filter(|_| asked.fetches || asked.is_last);
     let mut partitions = of_session.chain(asked.acks.keys());
-    partitions.any(|it| leader_of(view, *it) != view.node_id)
+    partitions.any(|it| match forwards {
+        true => leader_of(view, *it) != view.node_id,
+        false => view.stands_in(*it),
+    })
 }
 
 /// This node refuses a partition that has no leader.

@@ -9,6 +9,7 @@ mod remote;
 mod replication;
 mod security;
 mod share_groups;
+mod staging;
 mod storage;
 mod streams_groups;
 
@@ -99,13 +100,14 @@ static BY_NAME: LazyLock<BTreeMap<&'static str, &'static ConfigKey>> = LazyLock:
         .into_btree()
 });
 
-fn tables() -> [&'static [ConfigKey]; 10] {
+fn tables() -> [&'static [ConfigKey]; 11] {
     [
         accepted::ACCEPTED,
         groups::GROUPS,
         network::NETWORK,
         registry::REGISTRY,
         remote::REMOTE,
+        staging::STAGING,
         replication::REPLICATION,
         security::SECURITY,
         share_groups::SHARE_GROUPS,

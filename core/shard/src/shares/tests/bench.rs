@@ -246,6 +246,7 @@ impl Bench {
         }
         let batch = Bytes::from(builder.finish().unwrap());
         let part = ProducePart {
+            staged: None,
             ticket: self.ticket(),
             acks: Acks::None,
             partition: self.partition,

@@ -378,6 +378,7 @@ impl Bench {
         builder.append(time, None, Some(b"value"), &[]).unwrap();
         let batch = Bytes::from(builder.finish().unwrap());
         let part = ProducePart {
+            staged: None,
             ticket: self.ticket(),
             acks: Acks::All,
             partition: self.partition,

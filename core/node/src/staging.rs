@@ -1,0 +1,167 @@
+//! Staging: the bucket carries the records of staged topics between nodes, and keeps nothing that lasts.
+//!
+//! ```text
+//! frontend --Hold--> entry --PUT--> bucket <--GET-- loads of each other replica in sync
+//! frontend <-Released- entry <------- answers -------'
+//! ```
+//!
+//! `docs/internals/staging.md` has the rules.
+//!
+//! **Invariants:**
+//! - Each held request is released once, within `chronik.staging.timeout.ms`, whatever the store and other nodes do.
+//! - No record depends on an object. This machine only decides who is sent a header in place of a batch.
+
+mod entry;
+mod loads;
+mod object;
+mod store;
+mod sweep;
+
+use std::sync::Arc;
+
+use chronik_memory::Memory;
+use chronik_messages::{ClusterView, Message, PeersInput, StagingInput};
+use chronik_model::{Mono, NodeId};
+use chronik_protocol::staging::Note;
+use chronik_tier::{ObjectDone, ObjectRequest};
+
+use entry::Entry;
+use loads::{Expiries, Loads};
+use store::{Job, Store};
+use sweep::Sweep;
+
+/// The machine that writes, loads and deletes the objects of one node.
+#[derive(Debug)]
+pub struct Staging {
+    memory: Arc<Memory>,
+    view: Option<Arc<ClusterView>>,
+    store: Store,
+    expiries: Expiries,
+    entry: Entry,
+    loads: Loads,
+    sweep: Sweep,
+}
+
+/// What the machine wants done.
+#[derive(Debug, Default)]
+pub struct StagingOutput {
+    /// For the store. [`StagingInput::Object`] follows for each, once, however late.
+    pub objects: Vec<ObjectRequest>,
+    /// For other machines.
+    pub messages: Vec<Message>,
+}
+
+/// How staging goes on one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct StagingHealth {
+    /// Why the node holds no requests, until a probe succeeds.
+    pub outage: Option<String>,
+    /// Why its last load has failed, unless a later one has succeeded.
+    pub load_failure: Option<String>,
+    /// The replicas whose loads it does not wait for.
+    pub unawaited: Vec<NodeId>,
+    /// The `client.id` of producers that have lately had more to send than they may have in flight.
+    pub slowed_clients: Vec<String>,
+    /// Its writes to the bucket since the start.
+    pub puts: u64,
+    /// Its reads.
+    pub gets: u64,
+}
+
+/// What the parts of the machine borrow for one step.
+struct Context<'a> {
+    now: Mono,
+    view: &'a ClusterView,
+    memory: &'a Arc<Memory>,
+    store: &'a mut Store,
+    expiries: &'a mut Expiries,
+    out: &'a mut StagingOutput,
+}
+
+impl Staging {
+    /// `incarnation` is random, and another one in each life of the node.
+    #[must_use]
+    pub fn new(incarnation: u64, memory: Arc<Memory>) -> Self {
+        Self {
+            memory,
+            view: None,
+            store: Store::default(),
+            expiries: Expiries::default(),
+            entry: Entry::new(incarnation),
+            loads: Loads::default(),
+            sweep: Sweep::default(),
+        }
+    }
+
+    /// Takes one input; what is to be done goes to `out`. The host gives it each view before any frontend has that.
+    pub fn step(&mut self, now: Mono, input: StagingInput, out: &mut StagingOutput) {
+        if let StagingInput::View(view) = &input {
+            self.view = Some(Arc::clone(view));
+        }
+        let Some(view) = &self.view else {
+            assert!(
+                !matches!(input, StagingInput::Hold(_)),
+                "a frontend has a view"
+            );
+            return;
+        };
+        let cx = &mut Context {
+            now,
+            view,
+            memory: &self.memory,
+            store: &mut self.store,
+            expiries: &mut self.expiries,
+            out,
+        };
+        match input {
+            StagingInput::Hold(request) => self.entry.hold(cx, request),
+            StagingInput::Object(ObjectDone { token, result }) => match cx.store.take(token) {
+                Job::Write(object) => self.entry.written(cx, object, result),
+                Job::Read(read) => self.loads.read(cx, read, result),
+                Job::List => self.sweep.listed(cx, result),
+                Job::Sweep => self.sweep.delete_next(cx),
+                Job::Delete => {}
+            },
+            StagingInput::Note(from, note) => match Note::decode(&note) {
+                Ok(Note::Load(object, pieces)) => self.loads.begin(cx, from, object, &pieces),
+                Ok(Note::Answer(object, answer)) => self.entry.answered(from, object, answer),
+                // Its sender treats it as lost.
+                Err(_) => {}
+            },
+            StagingInput::Stop => self.entry.stop(),
+            StagingInput::View(_) | StagingInput::Tick => {}
+        }
+        self.entry.advance(cx);
+        self.sweep.advance(cx);
+        cx.expiries.advance(now, cx.memory);
+    }
+
+    /// When [`StagingInput::Tick`] is wanted.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Mono> {
+        let all = [
+            self.entry.deadline(),
+            self.expiries.deadline(),
+            self.sweep.deadline(),
+        ];
+        all.into_iter().flatten().min()
+    }
+
+    /// For the status of the node.
+    #[must_use]
+    pub fn health(&self, now: Mono) -> StagingHealth {
+        StagingHealth {
+            load_failure: self.loads.failure.clone(),
+            puts: self.store.puts,
+            gets: self.store.gets,
+            ..self.entry.health(now)
+        }
+    }
+}
+
+impl Context<'_> {
+    fn tell(&mut self, to: NodeId, note: &Note) {
+        let input = PeersInput::Staging(to, note.encode());
+        self.out.messages.push(Message::Peers(input));
+    }
+}
