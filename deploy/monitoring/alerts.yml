@@ -297,6 +297,18 @@ groups:
           summary: "{{ $value }} partitions of {{ $labels.instance }} have offsets that are neither in object storage nor on its disk"
           description: Run "chronik doctor", which names them and says what to do.
 
+      # Below 10 kB/s the direct bytes cost next to nothing. Only they have a cause, so the first "or" keeps the series of both sides.
+      - alert: ChronikStagingSendsDirectly
+        expr: >-
+          ((sum by (job, topic) (rate(chronik_staging_direct_bytes_total[5m])) > 10000)
+          / sum by (job, topic) (rate(chronik_staging_direct_bytes_total[5m]) or rate(chronik_staging_saved_bytes_total[5m]))
+          or on () vector(0)) > 0.05
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The staged topic {{ $labels.topic }} sends {{ $value | humanizePercentage }} of its bytes between racks directly"
+          description: That costs money, and no records. "chronik doctor" names the cause.
+
       - alert: ChronikDeadLettersBlocked
         expr: chronik_share_blocked_dead_letters > 0
         for: 5m

@@ -135,7 +135,8 @@ def own_requests(topic_id: bytes) -> list[tuple[int, bytes, bytes | None]]:
         (10017, text("pay.t") + b"\0", TOPIC),
         (10017, text("pay.t") + b"\1\3", TOPIC),
         (10017, text("ann.t") + b"\2" + number(0) + bytes(8), CLUSTER),
-        (10019, number(1), CLUSTER),
+        (10019, number(1) + b"\0", CLUSTER),
+        (10019, number(1) + b"\1", CLUSTER),
         # Those of nodes: the introduction of a forwarded client, and the report of a follower.
         (10020, b"\5User\4pay\4::1", CLOSED),
         (10021, number(0), CLOSED),

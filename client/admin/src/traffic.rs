@@ -1,5 +1,7 @@
 //! The connections and bytes of each user, summed over the nodes.
 
+pub mod racks;
+
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -8,12 +10,12 @@ use chronik_client_core::Target;
 use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
-use chronik_protocol::own::traffic::{Field, TrafficRequest, TrafficResponse, UserTotals};
+use chronik_protocol::own::traffic::{Field, Rows, Subject, TrafficRequest, UserTotals};
 use serde::Serialize;
 
 /// A node answers from memory. One that takes longer is left out.
 const PATIENCE: Duration = Duration::from_secs(3);
-const WHAT: &str = "show the traffic of users";
+const WHAT: &str = "show the traffic";
 
 described! {
     /// What one user sends and receives, in bytes of requests and replies.
@@ -37,30 +39,26 @@ described! {
 }
 
 /// What one node has said, and when.
-struct Reading {
+struct Reading<T> {
+    node: NodeId,
     at: Instant,
-    users: BTreeMap<String, UserTotals>,
+    rows: Vec<T>,
 }
+
+/// What the nodes have said, and the ids of those that have not answered.
+type Heard<T> = (Vec<T>, Vec<i32>);
+/// Two readings of one node.
+type Twice<T> = (Reading<T>, Reading<T>);
 
 /// All users, the busiest first, and the nodes that have not answered. Rates are measured over `span`, which this waits for.
 ///
 /// # Errors
 /// Those of [`Client::nodes`], and [`ClientError::Refused`] without Describe on the cluster.
 pub fn measure(client: &mut Client, span: Duration) -> ClientResult<(Vec<UserTraffic>, Vec<i32>)> {
-    let (mut first, mut silent) = (Vec::new(), Vec::new());
-    for node in client.nodes()? {
-        match read(client, node)? {
-            Some(reading) => first.push((node, reading)),
-            None => silent.push(node.0),
-        }
-    }
-    system::sleep(span);
+    let (readings, silent) = read_twice::<UserTotals>(client, Subject::Users, span)?;
     let mut sums = BTreeMap::new();
-    for (node, before) in first {
-        match read(client, node)? {
-            Some(after) => add(&mut sums, &before, after),
-            None => silent.push(node.0),
-        }
+    for (before, after) in readings {
+        add(&mut sums, &before, after);
     }
     Ok((busiest_first(sums), silent))
 }
@@ -90,13 +88,21 @@ fn busiest_first<K>(sums: BTreeMap<K, UserTraffic>) -> Vec<UserTraffic> {
     all
 }
 
-fn add(sums: &mut BTreeMap<String, UserTraffic>, before: &Reading, after: Reading) {
+fn add(
+    sums: &mut BTreeMap<String, UserTraffic>,
+    before: &Reading<UserTotals>,
+    after: Reading<UserTotals>,
+) {
     let ms = (after.at.duration_since(before.at).as_millis()).max(1);
     let rate = |now: u64, then: u64| {
         u64::try_from(u128::from(now.saturating_sub(then)) * 1000 / ms).unwrap_or(0)
     };
-    for (name, now) in after.users {
-        let then = before.users.get(&name);
+    let mut earlier = BTreeMap::new();
+    earlier.extend(before.rows.iter().map(|it| (it.user.as_str(), it)));
+    let mut later = BTreeMap::new();
+    later.extend(after.rows.into_iter().map(|it| (it.user.clone(), it)));
+    for (name, now) in later {
+        let then = earlier.get(name.as_str());
         let sum = sums.entry(name).or_default();
         sum.connections += now.connections;
         sum.bytes_in += now.bytes_in;
@@ -114,26 +120,60 @@ fn add(sums: &mut BTreeMap<String, UserTraffic>, before: &Reading, after: Readin
     }
 }
 
-/// `None` if the node does not answer.
-fn read(client: &mut Client, node: NodeId) -> ClientResult<Option<Reading>> {
-    let all = match ask(client, node) {
-        Ok(all) => all,
-        Err(error @ ClientError::Unsupported { .. }) => return Err(error),
-        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => {
-            return Err(error);
+/// Asks each node before and after `span`.
+fn read_twice<T>(
+    client: &mut Client,
+    subject: Subject,
+    span: Duration,
+) -> ClientResult<Heard<Twice<T>>>
+where
+    Rows<T>: Field,
+{
+    let (first, mut silent) = read_all::<T>(client, subject)?;
+    system::sleep(span);
+    let mut pairs = Vec::new();
+    for before in first {
+        match read::<T>(client, before.node, subject)? {
+            Some(after) => pairs.push((before, after)),
+            None => silent.push(before.node.0),
         }
-        Err(_) => return Ok(None),
-    };
-    let (at, mut users) = (system::now(), BTreeMap::new());
-    users.extend(all.into_iter().map(|it| (it.user.clone(), it)));
-    Ok(Some(Reading { at, users }))
+    }
+    Ok((pairs, silent))
 }
 
-fn ask(client: &mut Client, node: NodeId) -> ClientResult<Vec<UserTotals>> {
-    let body = OwnRequest::<{ ApiKey::Traffic.code() }>(TrafficRequest { node }.encode());
+fn read_all<T>(client: &mut Client, subject: Subject) -> ClientResult<Heard<Reading<T>>>
+where
+    Rows<T>: Field,
+{
+    let (mut readings, mut silent) = (Vec::new(), Vec::new());
+    for node in client.nodes()? {
+        match read::<T>(client, node, subject)? {
+            Some(reading) => readings.push(reading),
+            None => silent.push(node.0),
+        }
+    }
+    Ok((readings, silent))
+}
+
+/// `None` if the node does not answer.
+fn read<T>(client: &mut Client, node: NodeId, subject: Subject) -> ClientResult<Option<Reading<T>>>
+where
+    Rows<T>: Field,
+{
+    let request = TrafficRequest { node, subject }.encode();
+    let body = OwnRequest::<{ ApiKey::Traffic.code() }>(request);
     let patience = PATIENCE.min(client.timeout());
-    let answer = client.call_within(Target::Broker(node), &body, patience)?;
-    let told =
-        TrafficResponse::decode(&answer.0).map_err(|error| ClientError::cannot(WHAT, error))?;
-    told.map_err(|code| ClientError::refused(WHAT, code.code(), None))
+    let answer = client.call_within(Target::Broker(node), &body, patience);
+    let told = answer.and_then(|answer| {
+        let told =
+            Rows::<T>::decode(&answer.0).map_err(|error| ClientError::cannot(WHAT, error))?;
+        told.map_err(|code| ClientError::refused(WHAT, code.code(), None))
+    });
+    let at = system::now();
+    match told {
+        Ok(rows) => Ok(Some(Reading { node, at, rows })),
+        Err(error @ ClientError::Unsupported { .. }) => Err(error),
+        Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Err(error),
+        Err(_) => Ok(None),
+    }
 }

@@ -2,11 +2,14 @@
 
 mod placement;
 mod status;
+mod traffic;
 mod upgrade;
 mod wait_turn;
 
+use std::time::Duration;
+
 use chronik_admin::features;
-use chronik_client::{Client, ClientResult, KeyValue};
+use chronik_client::{Client, ClientResult, KeyValue, parse_duration};
 use clap::{Args, Subcommand};
 
 use crate::args::GlobalArgs;
@@ -26,6 +29,12 @@ pub enum ClusterCommand {
     Upgrade(upgrade::UpgradeArgs),
     /// List the feature versions, or set one of Kafka's.
     Features(FeaturesArgs),
+    /// Show the bytes that each topic has moved between racks, what staging has saved, and why it has sent any directly.
+    Traffic {
+        /// Wait for this time, and count only its bytes [default: all since each node's start].
+        #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+        over: Option<Duration>,
+    },
     /// Moves replicas and leaders between nodes.
     #[command(flatten)]
     Placement(placement::PlacementCommand),
@@ -60,6 +69,7 @@ pub(crate) fn run(
             };
             Ok(Output::from(Table::of(&shown)).note_if(args.dry_run, UNCHANGED))
         }
+        ClusterCommand::Traffic { over } => traffic::run(client, *over),
         ClusterCommand::WaitTurn(args) => wait_turn::run(*args, globals, client.login()),
         ClusterCommand::Status(args) => status::run(args, globals, client.login()),
     }

@@ -107,15 +107,19 @@ pub(crate) fn run(command: &UserCommand, client: &mut Client) -> ClientResult<Ou
 
 fn show_traffic(client: &mut Client, span: Duration, by_team: bool) -> ClientResult<Output> {
     let (users, silent) = traffic::measure(client, span)?;
-    for node in silent {
-        warn(&format!(
-            "node {node} does not answer, so its figures are missing"
-        ));
-    }
+    warn_of_silent(&silent);
     let rows = if by_team {
         traffic::by_team(&users)
     } else {
         users
     };
     Ok(Table::of(&rows).into())
+}
+
+pub(crate) fn warn_of_silent(nodes: &[i32]) {
+    for node in nodes {
+        warn(&format!(
+            "node {node} does not answer, so its figures are missing"
+        ));
+    }
 }

@@ -211,6 +211,8 @@ pub(crate) enum Outcome {
     /// Ask the shards, and then wait until this node's view has all that the controller has. If no controller says what
     /// that is, the answers become failures. Later requests of this connection wait.
     PartitionsThenMetadata(Vec<(TopicPartition, PartitionOp)>, AfterPartitions),
+    /// Ask each shard what it has counted between racks.
+    RackBytes(AfterPartitions),
     /// Ask the host for the cluster's status, after it has passed the wish on: that is the only answer.
     Status(Option<Wish>, AfterPartitions),
     /// Put this question to the host's search index: that is the only answer.

@@ -354,6 +354,7 @@ impl Frontend {
             Outcome::PartitionsThenMetadata(operations, finish) => {
                 self.start_partitions_then_metadata(id, operations, finish, out);
             }
+            Outcome::RackBytes(finish) => self.ask_rack_bytes(id, finish, out),
             Outcome::Status(wish, finish) => {
                 let ticket = self.await_answers(id, 1, finish);
                 out.push(FrontendOutput::Status(ticket, wish));

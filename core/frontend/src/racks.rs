@@ -7,14 +7,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_messages::{Client, ClusterView, Noted, NotedTraffic, ShardId, ShardRequest};
+use chronik_messages::{
+    Client, ClusterView, ConnectionId, Noted, NotedTraffic, ShardId, ShardRequest,
+};
 use chronik_model::config::RackNetwork;
 use chronik_model::staging::RackBytes;
 use chronik_model::{IntoBTree, Mono, PartitionIndex, TopicId, TopicPartition};
 use chronik_protocol::own::OWN_CLIENT;
 use chronik_protocol::{ApiKey, Reader, RequestHeader};
 
-use crate::{Connection, Connections, FrontendOutput};
+use crate::api::AfterPartitions;
+use crate::{Connection, Connections, Frontend, FrontendOutput};
 
 /// What stands before the rack. It also ends `diskless_az=` and `automq_az=`.
 const MARK: &str = "az=";
@@ -156,6 +159,23 @@ impl Racks {
         });
         let count = ShardRequest::Count(noted.collect());
         out.push(FrontendOutput::Shard(ShardId::METADATA, count));
+    }
+}
+
+impl Frontend {
+    /// Each shard has counted a part of the bytes.
+    pub(crate) fn ask_rack_bytes(
+        &mut self,
+        id: ConnectionId,
+        finish: AfterPartitions,
+        out: &mut Vec<FrontendOutput>,
+    ) {
+        let shards = self.env.config.shard_count;
+        let ticket = self.await_answers(id, shards.into(), finish);
+        for shard in 0..shards {
+            let request = ShardRequest::RackBytes(ticket.of_part(shard.into()));
+            out.push(FrontendOutput::Shard(ShardId(shard), request));
+        }
     }
 }
 

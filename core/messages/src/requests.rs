@@ -11,7 +11,7 @@ use bytes::Bytes;
 use chronik_coordinator::{GroupRequest, GroupResponse, TxnRequest, TxnResponse};
 use chronik_memory::InFlight;
 use chronik_model::batch::BatchHeader;
-use chronik_model::staging::{RackBytes, Staged};
+use chronik_model::staging::{RackBytes, RackCount, Staged};
 use chronik_model::{ErrorCode, LeaderEpoch, Offset, Principal, TopicPartition};
 use chronik_protocol::own::{mirror, registry};
 use chronik_protocol::stream::Report;
@@ -257,6 +257,8 @@ pub enum ShardRequest {
     EndSession(FrontendId, ConnectionId),
     /// Traffic that only the frontend knows of.
     Count(Vec<Noted>),
+    /// Asks for [`PartitionAnswer::RackBytes`].
+    RackBytes(Ticket),
     /// Batches that the frontend has refused, and that their producers will repeat.
     Setbacks(Vec<Setback>),
     /// Lend records to a member of a share group, or take them back.
@@ -472,6 +474,8 @@ pub enum PartitionAnswer {
     Transaction(Box<TxnResponse>),
     /// What the state coordinator of share groups says.
     ShareState(Box<StateResult>),
+    /// What a whole shard has counted between racks.
+    RackBytes(Vec<(chronik_model::TopicId, RackBytes, RackCount)>),
     /// The answer to `FrontendOutput::Volume`, which takes the same way back as that of a partition.
     Volume(VolumeBytes),
     /// The answer to `FrontendOutput::Status`: the status of the cluster, as JSON.

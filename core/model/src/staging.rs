@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use crate::{Mono, NodeId};
+use crate::codec::own;
+use crate::{Mono, NodeId, fields};
 
 /// Names an object in the staging bucket.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -89,6 +90,30 @@ pub enum RackBytes {
     Direct(DirectCause),
 }
 
+impl RackBytes {
+    /// Its word in metrics. That of direct bytes is their cause.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Produced => "produced",
+            Self::Replicated => "replicated",
+            Self::Consumed => "consumed",
+            Self::UnknownRack => "unknown_rack",
+            Self::Staged => "saved",
+            Self::Direct(cause) => cause.name(),
+        }
+    }
+}
+
+/// The bytes of one topic and one kind of [`RackBytes`] on a node.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct RackCount {
+    /// Since the node's start.
+    pub total: u64,
+    /// In the last one to two minutes, while the topic was staged.
+    pub recent: u64,
+}
+
 /// Why records of a staged topic do not go through the bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DirectCause {
@@ -108,4 +133,32 @@ pub enum DirectCause {
     Urgent,
     /// The follower has fetched them, as it was behind.
     CatchUp,
+}
+
+impl DirectCause {
+    /// Its word in metrics and JSON.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::SmallBatch => "small_batch",
+            Self::SmallObject => "small_object",
+            Self::LateStore => "late_store",
+            Self::FailingStore => "failing_store",
+            Self::Memory => "memory",
+            Self::Recompression => "recompression",
+            Self::Urgent => "urgent",
+            Self::CatchUp => "catch_up",
+        }
+    }
+}
+
+fields! { own:
+    struct RackCount { total, recent }
+    enum RackBytes {
+        0 => Produced, 1 => Replicated, 2 => Consumed, 3 => UnknownRack, 4 => Staged, 5 => Direct(cause)
+    }
+    enum DirectCause {
+        0 => SmallBatch, 1 => SmallObject, 2 => LateStore, 3 => FailingStore,
+        4 => Memory, 5 => Recompression, 6 => Urgent, 7 => CatchUp
+    }
 }

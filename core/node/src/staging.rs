@@ -23,7 +23,8 @@ use chronik_memory::Memory;
 use chronik_messages::{ClusterView, Message, PeersInput, StagingInput};
 use chronik_model::{Mono, NodeId};
 use chronik_protocol::staging::Note;
-use chronik_tier::{ObjectDone, ObjectRequest};
+use chronik_status::{FaultKind, StagingFault, StagingHealth};
+use chronik_tier::{ObjectDone, ObjectError, ObjectRequest};
 
 use entry::Entry;
 use loads::{Expiries, Loads};
@@ -51,22 +52,8 @@ pub struct StagingOutput {
     pub messages: Vec<Message>,
 }
 
-/// How staging goes on one node.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct StagingHealth {
-    /// Why the node holds no requests, until a probe succeeds.
-    pub outage: Option<String>,
-    /// Why its last load has failed, unless a later one has succeeded.
-    pub load_failure: Option<String>,
-    /// The replicas whose loads it does not wait for.
-    pub unawaited: Vec<NodeId>,
-    /// The `client.id` of producers that have lately had more to send than they may have in flight.
-    pub slowed_clients: Vec<String>,
-    /// Its writes to the bucket since the start.
-    pub puts: u64,
-    /// Its reads.
-    pub gets: u64,
-}
+/// For so long the status tells of a load that has failed or was missed.
+const TOLD_MS: i64 = 120_000;
 
 /// What the parts of the machine borrow for one step.
 struct Context<'a> {
@@ -147,11 +134,11 @@ impl Staging {
         all.into_iter().flatten().min()
     }
 
-    /// For the status of the node.
+    /// For the status of the node. The host adds what it knows of the bucket.
     #[must_use]
     pub fn health(&self, now: Mono) -> StagingHealth {
         StagingHealth {
-            load_failure: self.loads.failure.clone(),
+            load_failures: self.loads.failures(now),
             puts: self.store.puts,
             gets: self.store.gets,
             ..self.entry.health(now)
@@ -164,4 +151,12 @@ impl Context<'_> {
         let input = PeersInput::Staging(to, note.encode());
         self.out.messages.push(Message::Peers(input));
     }
+}
+
+fn fault_of(error: &ObjectError) -> StagingFault {
+    let kind = match error {
+        ObjectError::Denied(_) => FaultKind::Denied,
+        ObjectError::Absent | ObjectError::Exists | ObjectError::Failed(_) => FaultKind::Gone,
+    };
+    kind.says(format!("{:.300}", error.to_string()))
 }

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use chronik_messages::{Asker, PartitionAnswer, Ticket};
 use chronik_model::staging::RackBytes;
 use chronik_model::{Mono, NodeId, TopicName};
 use chronik_replication::Backlog;
 use chronik_share::partition::Counters;
 
 use super::parked::Parked;
-use super::{Shard, Traffic};
+use super::{Shard, ShardOutputs, Traffic};
 
 /// Sums and maxima over the shards of a node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,12 +51,12 @@ impl Shard {
                 sum.time = sum.time.max(backlog.time);
             }
         }
-        for ((id, kind), bytes) in self.replicas.rack_bytes() {
-            if let Some(topic) = view.image.topic(*id) {
+        for (id, kind, count) in self.replicas.rack_counts.all() {
+            if let Some(topic) = view.image.topic(id) {
                 *gauges
                     .rack_bytes
-                    .entry((topic.name.clone(), *kind))
-                    .or_default() += bytes;
+                    .entry((topic.name.clone(), kind))
+                    .or_default() += count.total;
             }
         }
         for (id, traffic) in self.replicas.traffic() {
@@ -68,5 +69,10 @@ impl Shard {
         gauges.blocked_dead_letters += self.shares.blocked_dead_letters();
         let lags = self.following.lags(&self.replicas);
         gauges.max_fetch_lag = lags.fold(gauges.max_fetch_lag, u64::max);
+    }
+
+    pub(super) fn tell_rack_bytes(&self, ticket: Ticket, out: &mut ShardOutputs) {
+        let counts = self.replicas.rack_counts.all().collect();
+        out.answer(Asker::Request(ticket), PartitionAnswer::RackBytes(counts));
     }
 }

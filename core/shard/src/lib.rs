@@ -402,6 +402,7 @@ impl Shard {
     }
 
     fn tell_store_the_time(&mut self, now: Now) {
+        self.replicas.rack_counts.now = now.mono;
         self.replicas.store.review_memory(now.mono);
         let expiry_ms = self.maintenance.clock.peek(now, &self.replicas);
         self.replicas.store.set_time(now.with_earliest(expiry_ms));
@@ -433,6 +434,7 @@ impl Shard {
             }
             ShardRequest::ShareSession(request) => self.share_sessions.request(*request, out),
             ShardRequest::Count(noted) => self.replicas.count(&noted),
+            ShardRequest::RackBytes(ticket) => self.tell_rack_bytes(ticket, out),
             ShardRequest::Setbacks(all) => {
                 let setbacks = self.replicas.setbacks();
                 all.into_iter().for_each(|it| setbacks.note(it));

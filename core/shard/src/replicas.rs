@@ -3,6 +3,7 @@
 mod damage;
 mod former;
 mod produce;
+mod racks;
 mod traffic;
 
 use std::collections::BTreeMap;
@@ -14,7 +15,6 @@ use chronik_memory::InFlight;
 use chronik_messages::ClusterView;
 use chronik_messages::setbacks::Setbacks;
 use chronik_model::config::Allowances;
-use chronik_model::staging::RackBytes;
 use chronik_model::usage::Full;
 use chronik_model::{
     ErrorCode, Form, LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition,
@@ -62,8 +62,7 @@ pub(crate) struct Replicas {
     asked: u64,
     /// Traffic of leader epochs that have ended, and of consumers that read from this node as a follower.
     unled_traffic: BTreeMap<TopicId, Traffic>,
-    /// Since the start, also of topics of which this shard has no replica.
-    rack_bytes: BTreeMap<(TopicId, RackBytes), u64>,
+    pub(crate) rack_counts: racks::RackCounts,
     read_tickets: u64,
     /// How full the disk is, for tiered topics.
     pub(crate) space: Space,
@@ -99,7 +98,7 @@ impl Replicas {
             growth: Growth::default(),
             asked: 0,
             unled_traffic: BTreeMap::new(),
-            rack_bytes: BTreeMap::new(),
+            rack_counts: racks::RackCounts::default(),
             read_tickets: 0,
             space: Space::Enough,
         }

@@ -137,6 +137,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
     findings.extend(crate::teams::findings(status));
     findings.extend(crate::versions::finding(status));
     findings.extend(crate::remote::findings(status));
+    findings.extend(crate::staging::findings(status));
     findings.extend(status.mirrors.iter().flat_map(MirrorStatus::findings));
     findings.extend(crate::tables::findings(status));
     findings.extend(clocks(status));
@@ -155,6 +156,7 @@ pub fn examine(status: &ClusterStatus) -> Vec<Finding> {
         "memory",
         "teams",
         "remote",
+        "staging",
         "mirrors",
         "tables",
         "clocks",

@@ -22,6 +22,7 @@ mod remote;
 mod report;
 mod restart_lock;
 mod rights;
+mod staging;
 mod status;
 mod survey;
 mod tables;
@@ -50,6 +51,7 @@ pub use report::{
 };
 pub use restart_lock::{Next, RestartLockStatus, Waiter, Wish};
 pub use rights::{MOST_CALLERS, RightsReport, findings as examine_rights};
+pub use staging::{FaultKind, MORE_IN_FLIGHT, STAGING_CHECK, StagingFault, StagingHealth};
 pub use status::{
     Blocker, ClusterStatus, Election, Node, NodeState, NodeStatus, Partitions, Question,
     QuorumMember, QuorumStatus, Reason, Verdict, Work, span,

@@ -68,6 +68,9 @@ pub struct Report {
     /// Its part in tiered storage; `None` if neither it nor its cluster has a bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remote: Option<crate::RemoteStatus>,
+    /// Its part in staging; `None` if it has no bucket for that, and no topic is staged.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub staging: Option<crate::StagingHealth>,
     /// The tables that it writes; at most [`crate::MOST_TABLES`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tables: Vec<crate::TableStatus>,

@@ -68,6 +68,7 @@ impl Reporter {
             clock_error_ms: hub.clock.error_ms(),
             uptime_ms: now.mono.0 / 1_000_000,
             remote: hub.remote_status(view.as_deref()),
+            staging: hub.staging_health(view.as_deref()),
             epoch: view.and_then(|view| Some(view.broker_epoch()?.0)),
             process: self.process.clone(),
             serves: !hub.loops().is_empty(),

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use chronik_model::config::StagingSettings;
-use chronik_node::{Staging, StagingHealth, StagingInput, StagingOutput};
+use chronik_node::{ClusterView, Staging, StagingHealth, StagingInput, StagingOutput};
 use chronik_objects::Objects;
 use chronik_runtime::log;
 use chronik_runtime::sync::lock;
@@ -20,6 +20,7 @@ use crate::hub::Hub;
 #[derive(Debug)]
 pub(crate) struct StagingBucket {
     objects: Objects,
+    url: String,
     sender: Sender<StagingInput>,
     receiver: Receiver<StagingInput>,
 }
@@ -32,6 +33,7 @@ pub(crate) struct StagingHandle {
     /// No other lock is taken under it but that of the loaded records.
     machine: Mutex<Staging>,
     objects: Objects,
+    url: String,
 }
 
 impl StagingBucket {
@@ -46,6 +48,7 @@ impl StagingBucket {
         let objects = Objects::start_staging(&crate::remote::settings(config), answer);
         Ok(Self {
             objects: objects.map_err(|why| format!("{}: {why}", StagingSettings::URL_KEY))?,
+            url: config.url.trim_end_matches('/').to_owned(),
             sender,
             receiver,
         })
@@ -57,10 +60,30 @@ impl StagingBucket {
             sender: self.sender,
             machine: Mutex::new(Staging::new(seed, Arc::clone(&hub.memory))),
             objects: self.objects,
+            url: self.url,
         });
         drop(hub.staging.set(Arc::clone(&handle)));
         let (hub, receiver) = (Arc::clone(hub), self.receiver);
         move || handle.run(&hub, &receiver)
+    }
+}
+
+impl Hub {
+    /// What this node says of staging, if it has a bucket or a topic is staged.
+    pub(crate) fn staging_health(&self, view: Option<&ClusterView>) -> Option<StagingHealth> {
+        let topics = view.map_or(0, |it| it.staged.len() as u64);
+        let Some(handle) = self.staging.get() else {
+            return (topics > 0).then(|| StagingHealth {
+                topics,
+                ..StagingHealth::default()
+            });
+        };
+        Some(StagingHealth {
+            url: Some(handle.url.clone()),
+            topics,
+            keeps_versions: handle.objects.keeps_versions(),
+            ..handle.health(self)
+        })
     }
 }
 
@@ -70,7 +93,7 @@ impl StagingHandle {
         drop(self.sender.send(input));
     }
 
-    pub(crate) fn health(&self, hub: &Hub) -> StagingHealth {
+    fn health(&self, hub: &Hub) -> StagingHealth {
         lock(&self.machine).health(hub.clock.mono())
     }
 
@@ -90,7 +113,7 @@ impl StagingHandle {
             out.objects.drain(..).for_each(|it| self.objects.submit(it));
             hub.carry(out.messages.drain(..));
             if may_change {
-                log_change(&mut was_direct, self.health(hub).outage);
+                log_change(&mut was_direct, self.health(hub).outage.map(|it| it.reason));
             }
             wait = deadline.map_or(Duration::MAX, |at| at.since(hub.clock.mono()));
         }

@@ -118,6 +118,8 @@ pub struct StoreSample {
     pub tables: Vec<(chronik_status::TableStatus, std::time::Duration)>,
     /// Tiered storage; `None` if neither the node nor its cluster has a bucket.
     pub remote: Option<chronik_status::RemoteStatus>,
+    /// Staging; `None` if the node has no bucket for that, and no topic is staged.
+    pub staging: Option<chronik_status::StagingHealth>,
     /// The topics whose batches this node has checked against schemas.
     pub validated: Vec<ValidatedSample>,
     /// The schema registry.

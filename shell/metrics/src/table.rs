@@ -10,6 +10,7 @@ mod logins;
 mod mirrors;
 mod process;
 mod quotas;
+mod racks;
 mod registry;
 mod remote;
 mod replication;
@@ -65,6 +66,10 @@ pub(super) const TABLE: &[Section] = &[
     Section {
         question: "Does tiered storage keep up?",
         families: remote::REMOTE,
+    },
+    Section {
+        question: "What crosses racks, and what does staging save?",
+        families: racks::RACKS,
     },
     Section {
         question: "Do mirrors keep up?",

@@ -1,16 +1,17 @@
 //! The entry node gathers the requests of its frontends in objects, and decides for how long they wait (rules Z2 to Z4, Z13).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_messages::{ConnectionId, FrontendId, HeldRequest};
 use chronik_model::staging::{DirectCause, ObjectId};
 use chronik_model::{Mono, NodeId, mutant};
 use chronik_protocol::staging::LoadAnswer;
+use chronik_status::{FaultKind, StagingFault, StagingHealth};
 use chronik_tier::{ObjectData, ObjectError};
 
 use super::object::Object;
 use super::store::Job;
-use super::{Context, StagingHealth};
+use super::{Context, TOLD_MS, fault_of};
 
 /// Below this, to send the bytes between racks costs no more than the requests to the store.
 const LEAST_OBJECT_BYTES: u64 = 256 << 10;
@@ -40,6 +41,9 @@ pub(super) struct Entry {
     outage: Option<Outage>,
     /// The loads in a row that each replica has missed.
     misses: BTreeMap<NodeId, u32>,
+    last_miss: Mono,
+    /// Those whose last answer has come in time, and was a failure.
+    failed_readers: BTreeSet<NodeId>,
     /// By `client.id`: when each was last slowed down.
     slowed: BTreeMap<String, Mono>,
     is_stopping: bool,
@@ -60,8 +64,7 @@ struct Open {
 /// The time in which no request is held.
 #[derive(Debug)]
 struct Outage {
-    cause: DirectCause,
-    reason: String,
+    fault: StagingFault,
     /// `None` while the store has not answered the last probe. One that hangs gets no pile of them.
     probe_at: Option<Mono>,
 }
@@ -78,6 +81,8 @@ impl Entry {
             failures: 0,
             outage: None,
             misses: BTreeMap::new(),
+            last_miss: Mono::default(),
+            failed_readers: BTreeSet::new(),
             slowed: BTreeMap::new(),
             is_stopping: false,
         }
@@ -97,13 +102,15 @@ impl Entry {
             .iter()
             .filter(|(_, at)| now < at.plus_ms(SLOWED_MS));
         StagingHealth {
-            outage: self.outage.as_ref().map(|it| it.reason.clone()),
+            outage: self.outage.as_ref().map(|it| it.fault.clone()),
             unawaited: self
                 .misses
                 .keys()
                 .copied()
-                .filter(|it| !self.awaits(*it))
+                .filter(|it| !self.awaits(*it) && now < self.last_miss.plus_ms(TOLD_MS))
+                .map(|it| it.0)
                 .collect(),
+            failed_readers: self.failed_readers.iter().map(|it| it.0).collect(),
             slowed_clients: slowed.map(|(id, _)| id.clone()).collect(),
             ..StagingHealth::default()
         }
@@ -158,7 +165,7 @@ impl Entry {
             (Err(error), Some(object)) => {
                 object.release(cx, DirectCause::FailingStore);
                 self.under_way.remove(&id);
-                self.note_failure(cx.now, DirectCause::FailingStore, error.to_string());
+                self.note_failure(cx.now, fault_of(&error));
             }
             (Err(_), None) => {}
         }
@@ -208,7 +215,7 @@ impl Entry {
             .outage
             .as_ref()
             .filter(|_| !mutant!(FailingStoreAwaited));
-        (outage.map(|it| it.cause)).or_else(|| self.is_stopping.then_some(DirectCause::Urgent))
+        (outage.map(Outage::cause)).or_else(|| self.is_stopping.then_some(DirectCause::Urgent))
     }
 
     fn probe(&mut self, cx: &mut Context<'_>) {
@@ -260,37 +267,39 @@ impl Entry {
         let ms = cx.view.broker.staging.timeout.as_millis();
         let Some(answers) = &object.answers else {
             let reason = format!("the store has not taken an object within {ms} ms");
-            return self.note_failure(cx.now, DirectCause::LateStore, reason);
+            return self.note_failure(cx.now, FaultKind::Slow.says(reason));
         };
         cx.delete(object.id, Job::Delete);
+        self.failed_readers.retain(|it| !answers.contains_key(it));
+        let failed = answers
+            .iter()
+            .filter(|it| *it.1 == Some(LoadAnswer::Failed));
+        self.failed_readers.extend(failed.map(|it| *it.0));
         let is_miss = |it: &Option<LoadAnswer>| it.is_none_or(|it| it == LoadAnswer::Failed);
         for (node_id, _) in answers.iter().filter(|(_, it)| is_miss(it)) {
             let misses = self.misses.entry(*node_id).or_default();
             *misses = misses.saturating_add(1);
+            self.last_miss = cx.now;
         }
         self.misses
             .retain(|node_id, _| cx.view.image.broker(*node_id).is_some());
         if !answers.values().all(is_miss) {
             (self.outage, self.failures) = (None, 0);
         } else if answers.values().any(Option::is_some) {
-            let reason = "no other node can read what this one writes".to_owned();
-            self.note_failure(cx.now, DirectCause::FailingStore, reason);
+            let reason = "no other node can read what this one writes";
+            self.note_failure(cx.now, FaultKind::Unread.says(reason));
         } else if !answers.is_empty() {
             let reason = format!("no other node has read an object within {ms} ms");
-            self.note_failure(cx.now, DirectCause::LateStore, reason);
+            self.note_failure(cx.now, FaultKind::Slow.says(reason));
         }
     }
 
-    fn note_failure(&mut self, now: Mono, cause: DirectCause, reason: String) {
+    fn note_failure(&mut self, now: Mono, fault: StagingFault) {
         self.failures = self.failures.saturating_add(1);
         if self.failures >= MOST_FAILURES {
             let first = Some(now.plus_ms(PROBE_INTERVAL_MS));
             let probe_at = self.outage.as_ref().map_or(first, |it| it.probe_at);
-            self.outage = Some(Outage {
-                cause,
-                reason,
-                probe_at,
-            });
+            self.outage = Some(Outage { fault, probe_at });
         }
     }
 
@@ -302,6 +311,15 @@ impl Entry {
     const fn next_id(&mut self) -> ObjectId {
         self.next.number = self.next.number.wrapping_add(1);
         self.next
+    }
+}
+
+impl Outage {
+    fn cause(&self) -> DirectCause {
+        match self.fault.kind == FaultKind::Slow {
+            true => DirectCause::LateStore,
+            false => DirectCause::FailingStore,
+        }
     }
 }
 

@@ -6,12 +6,13 @@ use bytes::Bytes;
 use chronik_memory::{Kind, Memory, Reservation};
 use chronik_model::checksum::crc32c;
 use chronik_model::staging::{ObjectId, Reference, Staged};
-use chronik_model::{Mono, NodeId, mutant};
+use chronik_model::{IntoBTree, Mono, NodeId, mutant};
 use chronik_protocol::staging::{LoadAnswer, Note, Piece};
+use chronik_status::{FaultKind, Node, StagingFault};
 use chronik_tier::{ObjectData, ObjectError, ObjectOp};
 
-use super::Context;
 use super::store::Job;
+use super::{Context, TOLD_MS, fault_of};
 
 /// Batches with no more than this between them are read with one request.
 const GAP_BYTES: u64 = 128 << 10;
@@ -24,15 +25,16 @@ const TRAVEL_MS: i64 = 200;
 #[derive(Debug, Default)]
 pub(super) struct Loads {
     under_way: BTreeMap<ObjectId, Load>,
-    /// Of the last load, if that has failed.
-    pub(super) failure: Option<String>,
+    /// Of the last load from each node, if that has failed.
+    failures: BTreeMap<NodeId, (Mono, StagingFault)>,
 }
 
 #[derive(Debug)]
 struct Load {
     from: NodeId,
+    since: Mono,
     reads: usize,
-    failure: Option<String>,
+    failure: Option<StagingFault>,
 }
 
 /// One request of a load.
@@ -75,6 +77,7 @@ impl Loads {
         }
         let load = Load {
             from,
+            since: cx.now,
             reads: ranges.len(),
             failure: None,
         };
@@ -100,13 +103,20 @@ impl Loads {
         result: Result<ObjectData, ObjectError>,
     ) {
         let object = read.object;
+        let load = self.under_way.get_mut(&object);
+        let load = load.expect("a load ends with its last read");
+        let is_late = load.since + cx.view.broker.staging.timeout <= cx.now;
         let kept = match result {
             Ok(ObjectData::Bytes(bytes)) => read.keep(cx, bytes),
             Ok(ObjectData::Done | ObjectData::Listing(_)) => panic!("a read brings bytes"),
-            Err(error) => Err(error.to_string()),
+            Err(error @ ObjectError::Absent) => Err(FaultKind::NotShared.says(error.to_string())),
+            Err(error) => Err(fault_of(&error)),
         };
-        let load = self.under_way.get_mut(&object);
-        let load = load.expect("a load ends with its last read");
+        // By then the writer has deleted the object.
+        let kept = kept.map_err(|fault| match is_late {
+            true => FaultKind::Slow.says("a read has not ended in time"),
+            false => fault,
+        });
         load.reads -= 1;
         load.failure = load.failure.take().or_else(|| kept.err());
         if load.reads > 0 {
@@ -116,14 +126,21 @@ impl Loads {
             Some(_) => (load.from, LoadAnswer::Failed),
             None => (load.from, LoadAnswer::Loaded),
         };
-        self.failure = self.under_way.remove(&object).and_then(|it| it.failure);
+        let failure = self.under_way.remove(&object).and_then(|it| it.failure);
+        self.failures.remove(&from);
+        self.failures.extend(failure.map(|it| (from, (cx.now, it))));
         cx.tell(from, &Note::Answer(object, answer));
+    }
+
+    pub(super) fn failures(&self, now: Mono) -> BTreeMap<Node, StagingFault> {
+        let recent = (self.failures.iter()).filter(|(_, it)| now < it.0.plus_ms(TOLD_MS));
+        recent.map(|(from, it)| (from.0, it.1.clone())).into_btree()
     }
 }
 
 impl Read {
     /// Puts the pieces into the node's table, if all are sound.
-    fn keep(self, cx: &mut Context<'_>, bytes: Bytes) -> Result<(), String> {
+    fn keep(self, cx: &mut Context<'_>, bytes: Bytes) -> Result<(), StagingFault> {
         let (object, start, bytes) = (self.object, self.start, self.memory.keep(bytes));
         let sound = self.pieces.iter().map(|piece| {
             let from = usize::try_from(piece.range().start - start).ok()?;
@@ -132,7 +149,9 @@ impl Read {
             is_sound.then(|| (piece, bytes.slice_ref(records)))
         });
         let sound = Option::<Vec<_>>::from_iter(sound);
-        for (piece, records) in sound.ok_or("the store has given other bytes than were written")? {
+        let damage =
+            || FaultKind::Damaged.says("the store has given other bytes than were written");
+        for (piece, records) in sound.ok_or_else(damage)? {
             let position = piece.position;
             (cx.memory.loaded()).insert(Reference { object, position }, piece.partition, records);
         }

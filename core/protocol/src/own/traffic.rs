@@ -1,9 +1,10 @@
-//! Traffic (API 10019): the connections and bytes of each user on one node.
+//! Traffic (API 10019): what one node has counted for each user, or for each topic between racks.
 //!
 //! It needs Describe on the cluster. [`Field`] encodes and decodes requests and answers.
 
 pub use chronik_model::codec::field::Field;
 use chronik_model::codec::own;
+use chronik_model::staging::{RackBytes, RackCount};
 use chronik_model::{ErrorCode, NodeId, fields};
 
 /// The question.
@@ -11,10 +12,30 @@ use chronik_model::{ErrorCode, NodeId, fields};
 pub struct TrafficRequest {
     /// Who is asked. A forwarding listener passes the request on to that node.
     pub node: NodeId,
+    pub subject: Subject,
 }
 
-/// The answer.
-pub type TrafficResponse = Result<Vec<UserTotals>, ErrorCode>;
+/// What the rows of the answer are about.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Subject {
+    /// They are [`UserTotals`].
+    Users,
+    /// They are [`RackTotals`].
+    Racks,
+}
+
+/// The answer. A refusal has the same bytes for each subject.
+pub type Rows<T> = Result<Vec<T>, ErrorCode>;
+/// That about users.
+pub type TrafficResponse = Rows<UserTotals>;
+
+/// One kind of bytes of one topic on one node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RackTotals {
+    pub topic: String,
+    pub kind: RackBytes,
+    pub count: RackCount,
+}
 
 /// One user on one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -32,6 +53,8 @@ pub struct UserTotals {
 }
 
 fields! { own:
-    struct TrafficRequest { node }
+    struct TrafficRequest { node, subject }
+    enum Subject { 0 => Users, 1 => Racks }
+    struct RackTotals { topic, kind, count }
     struct UserTotals { user, team, connections, bytes_in, bytes_out }
 }

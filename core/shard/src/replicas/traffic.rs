@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use chronik_messages::{ClusterView, FetchedPart, Noted, NotedTraffic};
 use chronik_model::batch::BatchHeader;
-use chronik_model::staging::RackBytes;
 use chronik_model::{TopicId, TopicPartition};
 
 use super::Replicas;
@@ -75,17 +74,6 @@ impl Replicas {
         }
     }
 
-    pub(crate) fn count_rack_bytes(&mut self, topic: TopicId, kind: RackBytes, bytes: u64) {
-        if bytes > 0 {
-            *self.rack_bytes.entry((topic, kind)).or_default() += bytes;
-        }
-    }
-
-    /// What each topic has moved between racks since the start.
-    pub(crate) const fn rack_bytes(&self) -> &BTreeMap<(TopicId, RackBytes), u64> {
-        &self.rack_bytes
-    }
-
     pub(crate) fn count_read(&mut self, partition: TopicPartition, fetched: &FetchedPart) {
         if let Some(traffic) = self.traffic_of(partition) {
             traffic.read(!fetched.error.is_none());
@@ -106,7 +94,7 @@ impl Replicas {
     pub(crate) fn forget_traffic(&mut self, view: &ClusterView) {
         let exists = |id| view.image.topic(id).is_some();
         self.unled_traffic.retain(|id, _| exists(*id));
-        self.rack_bytes.retain(|(id, _), _| exists(*id));
+        self.rack_counts.retain(exists);
     }
 
     #[cold]

@@ -63,6 +63,20 @@ const CLUSTER: &[Row<World>] = &[
     (|it| (remote(it).refuses_records, remote(it).partitions) = (true, 1), Problem, "remote", "refuses records", "enlarge the disk"),
     (|it| remote(it).gaps.push(Gap { topic: "t".into(), partition: 0, from: 1, to: 2 }), Problem, "remote", "has a gap", "delete-records"),
 
+    (|it| it.layout.nodes.entry(3).or_default().rack = None, Warning, "staging", "broker.rack is not set on node 3", "zone"),
+    (|it| staging(it, 3).url = None, Warning, "staging", "url is not set on node 3", "same chronik.staging.url"),
+    (|it| staging(it, 3).url = Some("/b".into()), Warning, "staging", "/a on nodes 1, 2; /b on node 3", "same chronik.staging.url"),
+    (|it| staging(it, 3).keeps_versions = true, Warning, "staging", "keeps versions", "soft delete"),
+    (|it| staging(it, 3).outage = Some(FaultKind::Denied.says("403")), Warning, "staging", "access is denied (403)", "keys"),
+    (|it| staging(it, 3).outage = Some(FaultKind::Slow.says("")), Warning, "staging", "bucket is slow", "timeout.ms"),
+    (|it| staging(it, 3).outage = Some(FaultKind::Gone.says("")), Warning, "staging", "bucket is gone", "exists"),
+    (|it| { staging(it, 3).outage = Some(FaultKind::Unread.says("")); staging(it, 1).load_failures = [(3, FaultKind::NotShared.says(""))].into() }, Warning, "staging", "node 3 sends records directly, because the bucket is wrong: the nodes do not share", "mounted"),
+    (|it| staging(it, 1).load_failures = [(3, FaultKind::Damaged.says(""))].into(), Warning, "staging", "node 1 can not read the objects of node 3", "proxy"),
+    (|it| staging(it, 1).load_failures = [(3, FaultKind::NotShared.says(""))].into(), Warning, "staging", "of node 3, because the bucket is slow", "timeout.ms"),
+    (|it| { staging(it, 1).load_failures = [(3, FaultKind::NotShared.says(""))].into(); staging(it, 3).failed_readers = vec![1] }, Warning, "staging", "of node 3, because the bucket is wrong", "mounted"),
+    (|it| staging(it, 1).unawaited = vec![3], Warning, "staging", "node 3 has missed", "reads from the bucket"),
+    (|it| staging(it, 1).slowed_clients = vec!["app".into()], Warning, "staging", "client.id \"app\"", "batch.size"),
+
     (|it| mirror(it, "stopped", 0).lag_offsets = 1, Problem, "mirrors", "has stopped copying 2", "mirror status m"),
     (|it| mirror(it, "diverged", 0).lag_offsets = 1, Problem, "mirrors", "has stopped copying 2", "mirror status m"),
     (|it| mirror(it, "waiting", 45).lag_offsets = 0, Problem, "mirrors", "is 45s behind", "mirror failover m"),
@@ -109,6 +123,12 @@ fn each_stop_of_a_cluster_has_a_finding_that_says_what_to_do() {
             world.node(id).rights = Some(RightsReport {
                 principal: Some(format!("User:{id}")),
                 ..RightsReport::default()
+            });
+            world.layout.nodes.entry(id).or_default().rack = Some(id.to_string());
+            world.node(id).staging = Some(StagingHealth {
+                url: Some("/a".to_owned()),
+                topics: 1,
+                ..StagingHealth::default()
             });
         }
         world.node(1).remote = Some(RemoteStatus {
@@ -167,6 +187,10 @@ fn rights(world: &mut World) -> &mut RightsReport {
 
 fn remote(world: &mut World) -> &mut RemoteStatus {
     world.node(1).remote.as_mut().unwrap()
+}
+
+fn staging(world: &mut World, id: Node) -> &mut StagingHealth {
+    world.node(id).staging.as_mut().unwrap()
 }
 
 fn table(world: &mut World) -> &mut TableStatus {

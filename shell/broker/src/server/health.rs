@@ -85,6 +85,7 @@ pub(super) fn store_sampler(
             mirrors: Vec::new(),
             tables: Vec::new(),
             remote: hub.remote_status(view.as_deref()),
+            staging: hub.staging_health(view.as_deref()),
             registry: chronik_metrics::RegistrySample::default(),
             rest: chronik_metrics::RestSample::default(),
             validated: Vec::new(),

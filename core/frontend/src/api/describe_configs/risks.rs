@@ -6,10 +6,12 @@ use chronik_controller::ConfigMap;
 use chronik_messages::{AUDIT_LOGGER, ClusterView, Exposure, LogLevel, without_effect};
 use chronik_model::NodeId;
 use chronik_model::config::{
-    Layers, Risk, TopicConfig, ZOOKEEPER_ADVICE, ZOOKEEPER_IS_IGNORED, misses_zookeeper, risks,
+    Layers, Risk, StagingSettings, TopicConfig, ZOOKEEPER_ADVICE, ZOOKEEPER_IS_IGNORED,
+    misses_zookeeper, risks,
 };
 use chronik_model::rights::Operation::{Describe, DescribeConfigs};
 use chronik_security::authorizer;
+use chronik_status::MORE_IN_FLIGHT;
 use chronik_status::config::{Answer, Caution, Draft, Resource};
 
 use crate::api::Context;
@@ -114,7 +116,16 @@ fn of_draft(context: &Context<'_>, draft: &Draft) -> Vec<Caution> {
     let mut cautions = exposure.unwrap_or_default().cautions(is_wanted);
     let values = draft.values.iter();
     cautions.extend(values.filter_map(|(key, value)| without_effect(key, value.as_ref()?)));
+    cautions.extend(of_staging(draft));
     cautions
+}
+
+fn of_staging(draft: &Draft) -> Option<Caution> {
+    let value = draft.values.get(StagingSettings::TOPIC_KEY)?.as_ref()?;
+    value.trim().eq_ignore_ascii_case("true").then(|| Caution {
+        message: "with staging an acknowledgement takes about 300 ms, which limits what one producer can send".to_owned(),
+        advice: format!("{MORE_IN_FLIGHT} Add az=RACK to each client.id, unless chronik.rack.networks has its address."),
+    })
 }
 
 fn of_topic(context: &Context<'_>, name: &str, draft: &Draft) -> Option<Exposure> {

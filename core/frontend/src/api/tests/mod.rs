@@ -174,9 +174,10 @@ impl Cluster {
                 let answers = requests.iter().map(|_| done());
                 after(&context(&self.view, &self.identity), answers.collect())
             }
-            Outcome::Status(_, after) | Outcome::Search(_, after) | Outcome::Registry(_, after) => {
-                after(&context(&self.view, &self.identity), Vec::new())
-            }
+            Outcome::Status(_, after)
+            | Outcome::Search(_, after)
+            | Outcome::Registry(_, after)
+            | Outcome::RackBytes(after) => after(&context(&self.view, &self.identity), Vec::new()),
             Outcome::Telemetry(_) => panic!("only a frontend has client metrics"),
             Outcome::Random(then) => self.finish(then([7; 16])),
             Outcome::ProducerId(after) => after(Ok(NEW_PRODUCER_ID)),

@@ -110,7 +110,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::ChangeRecords => return Some(raw(row, &ChangeRequest { group: "t".into(), topic: "t".into(), partition: 0, action: chronik_model::share_change::RecordAction::Look, spans: Vec::new() }.encode())),
         ApiKey::CancelRecords => return Some(raw(row, &CancelRequest { group: "t".into(), topic: "t".into(), partition: 0, start: chronik_model::Offset(0), end: chronik_model::Offset(1) }.encode())),
         ApiKey::Table => return Some(raw(row, &chronik_protocol::own::table::TableRequest { topic: "t".into(), step: chronik_protocol::own::table::TableStep::Describe }.encode())),
-        ApiKey::Traffic => return Some(raw(row, &chronik_model::NodeId(1).encode())),
+        ApiKey::Traffic => return Some(raw(row, &(chronik_model::NodeId(1), chronik_protocol::own::traffic::Subject::Users).encode())),
         ApiKey::Clients => return Some(raw(row, &ClientsRequest { node: chronik_model::NodeId(1), instance: None }.encode())),
         ApiKey::DescribeAcls => ask!(DescribeAclsRequest),
         ApiKey::CreateAcls => ask!(CreateAclsRequest, creations: one()),
