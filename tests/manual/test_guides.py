@@ -130,6 +130,13 @@ def test_a_topic_is_tiered_returned_recovered_and_attached(terminal: Terminal) -
         terminal.check(Step(f"the records after {step.place}", read, shown="1\n2\n3"))
 
 
+def test_a_topic_is_staged(terminal: Terminal) -> None:
+    terminal.run("mkdir bucket; export CHRONIK_STAGING_URL=$PWD/bucket")
+    start_broker(terminal)
+    terminal.check(Step("a topic", "chronik topic create clicks"))
+    terminal.follow(DOCS / "operate/staging.md")
+
+
 @pytest.mark.kafka_tools
 def test_the_programs_for_clients_print_their_record(terminal: Terminal) -> None:
     require_kafka()
