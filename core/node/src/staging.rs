@@ -36,6 +36,8 @@ use sweep::Sweep;
 pub struct Staging {
     memory: Arc<Memory>,
     view: Option<Arc<ClusterView>>,
+    /// See [`Self::shrunk`].
+    divisor: u64,
     store: Store,
     expiries: Expiries,
     entry: Entry,
@@ -60,6 +62,7 @@ struct Context<'a> {
     now: Mono,
     view: &'a ClusterView,
     memory: &'a Arc<Memory>,
+    divisor: u64,
     store: &'a mut Store,
     expiries: &'a mut Expiries,
     out: &'a mut StagingOutput,
@@ -72,11 +75,23 @@ impl Staging {
         Self {
             memory,
             view: None,
+            divisor: 1,
             store: Store::default(),
             expiries: Expiries::default(),
             entry: Entry::new(incarnation),
             loads: Loads::default(),
-            sweep: Sweep::default(),
+            sweep: Sweep::new(sweep::INTERVAL_MS),
+        }
+    }
+
+    /// The same with the sizes of objects and reads divided, and with sweeps so often. That is for a simulator, whose
+    /// batches are small and whose runs are short.
+    #[must_use]
+    pub fn shrunk(self, divisor: u64, sweep_interval_ms: i64) -> Self {
+        Self {
+            divisor,
+            sweep: Sweep::new(sweep_interval_ms),
+            ..self
         }
     }
 
@@ -96,6 +111,7 @@ impl Staging {
             now,
             view,
             memory: &self.memory,
+            divisor: self.divisor,
             store: &mut self.store,
             expiries: &mut self.expiries,
             out,
@@ -147,6 +163,10 @@ impl Staging {
 }
 
 impl Context<'_> {
+    const fn size(&self, bytes: u64) -> u64 {
+        bytes / self.divisor
+    }
+
     fn tell(&mut self, to: NodeId, note: &Note) {
         let input = PeersInput::Staging(to, note.encode());
         self.out.messages.push(Message::Peers(input));

@@ -3,6 +3,7 @@
 mod checks;
 mod disks;
 mod rest;
+mod staging;
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -15,6 +16,7 @@ use chronik_tier::{ObjectDone, ObjectOp, ObjectRequest, name};
 
 use self::checks::Checks;
 use self::disks::Disks;
+pub(crate) use self::staging::StagingBucket;
 use crate::actor::BrokerId;
 use crate::checker::Violation;
 use crate::random::{Purpose, Seed};

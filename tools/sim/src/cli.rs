@@ -104,6 +104,9 @@ struct DrawArgs {
     /// Which seeds have disks and links with a throughput, and clients that send more
     #[arg(long, value_enum, default_value = "sometimes")]
     overload: Share,
+    /// Which seeds of clusters have racks and staged topics
+    #[arg(long, value_enum, default_value = "sometimes")]
+    staging: Share,
     /// A deliberate bug to switch on
     #[cfg(mutants)]
     #[arg(long)]
@@ -199,6 +202,7 @@ impl DrawArgs {
             tiering: self.tiering,
             queues: self.queues,
             overload: self.overload,
+            staging: self.staging,
             ..defaults
         }
     }
@@ -237,6 +241,7 @@ impl DrawArgs {
             ("tiering", self.tiering, defaults.tiering),
             ("queues", self.queues, defaults.queues),
             ("overload", self.overload, defaults.overload),
+            ("staging", self.staging, defaults.staging),
         ] {
             if let Some(value) = share.to_possible_value().filter(|_| share != default) {
                 words.push_str(&format!(" --{name} {}", value.get_name()));
@@ -265,6 +270,7 @@ impl Seeded for DrawArgs {
         match (self.brokers.end(), self.transactions, self.tiering) {
             (1, _, Share::Always) => &["fault-rot", "fault-wipe", "bucket-bases", "levels-raised"],
             (_, _, Share::Always) => &["levels-raised"],
+            (2.., ..) if self.staging == Share::Always => &["levels-raised"],
             (1, Share::Always, _) => &["fault-rot", "fault-wipe"],
             (1, ..) if [self.queues, self.overload].contains(&Share::Always) => {
                 &["fault-rot", "fault-wipe"]

@@ -262,6 +262,15 @@ pub enum Fact {
         /// Partition and offset.
         offsets: Vec<(Place, i64)>,
     },
+    /// A Fetch was answered with `OFFSET_OUT_OF_RANGE`, at which a consumer gives up its position.
+    OutOfRange {
+        /// Of which partition.
+        place: Place,
+        /// When it was sent.
+        asked: Mono,
+        /// The offset that it asked for.
+        position: i64,
+    },
     /// The end of a partition, as ListOffsets gave it.
     EndRead {
         /// Of which partition.

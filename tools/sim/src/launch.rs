@@ -47,6 +47,7 @@ impl Launch {
             tiering: share(scenario.has_tiering),
             queues: share(scenario.has_queues),
             overload: share(scenario.has_overload),
+            staging: share(scenario.has_staging),
             ..Options::of_brokers(scenario.brokers..=scenario.brokers)
         };
         if let Faults::Drawn(kinds) = &scenario.faults {
@@ -106,6 +107,7 @@ impl Launch {
             has_tiering: setup.tiering.is_some(),
             has_queues: setup.queues.is_some(),
             has_overload: setup.overload.is_some(),
+            has_staging: setup.staging.is_some(),
             duration_ns: Some(setup.duration_ns),
             idle: self.idle.clone(),
             faults: Faults::Listed(self.script.plan.clone()),

@@ -33,6 +33,8 @@ pub enum Purpose {
     Queues,
     /// Throughputs, and the clients that exceed them.
     Overload,
+    /// Racks, staged topics, and the faults of their bucket.
+    Staging,
 }
 
 /// The root of all chance in one run.

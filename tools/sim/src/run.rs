@@ -11,6 +11,7 @@ mod replicas;
 mod script;
 mod setup;
 mod soak;
+mod staging;
 mod steady;
 mod tiering;
 mod upgrade;
@@ -35,6 +36,7 @@ pub use registry::registry;
 pub use script::{Options, Script, Share};
 pub use setup::{Hardware, Joining, Pace, Setup, Throughput, TransactionSetup};
 pub use soak::{GAUGES, Sample, Soak, Soaked, soak};
+pub use staging::StagingSetup;
 pub use tiering::{Switch, TierSetup};
 
 /// Brokers without faults serve within this time.
@@ -161,6 +163,7 @@ fn perform(
             upgrade::finish(world, &script.setup)
         })?;
         within(world, "the bucket", tiering::settle)?;
+        within(world, "staging", staging::settle)?;
         world.audit_transactions();
         within(world, "the last look", |world| {
             look(world, &script.setup, scanners)
@@ -206,6 +209,7 @@ fn work(world: &mut World, script: &Script, actors: Vec<Box<dyn Actor>>) {
     if let Some(tiering) = &script.setup.tiering {
         world.plan_switches(tiering);
     }
+    world.plan_staging();
     for actor in actors {
         world.enter(actor);
     }

@@ -17,8 +17,8 @@
 //! Only `seed` and `operations` have to be there. `idle` are the clients that do nothing. There is one
 //! broker where `brokers` does not say otherwise, and no transactional client without `transactions`. `access` adds logins, ACLs,
 //! quotas, forwarding and a restore, and `sickness` lasting faults. With `upgrade` the run begins below the newest level, and is raised.
-//! `tiering` adds a bucket, `queues` share groups and streams groups, and `overload` clients that send too much. A file without
-//! `fault` lines and without `faults none` has the faults that its seed draws;
+//! `tiering` adds a bucket, `queues` share groups and streams groups, `overload` clients that send too much, and `staging` racks
+//! and staged topics. A file without `fault` lines and without `faults none` has the faults that its seed draws;
 //! `faults crash,torn` has those of some kinds drawn. Each `test` names a test that fails without the fix;
 //! `cargo xtask tidy` wants one in every scenario that is kept.
 
@@ -58,6 +58,8 @@ pub struct Scenario {
     pub has_queues: bool,
     /// Whether clients send more than disks and links take.
     pub has_overload: bool,
+    /// Whether it has racks and staged topics.
+    pub has_staging: bool,
     /// How long clients work, in ns; as long as the seed says for `None`.
     pub duration_ns: Option<u64>,
     /// Clients that do nothing, by number.
@@ -135,6 +137,9 @@ impl fmt::Display for Scenario {
         if self.has_overload {
             writeln!(f, "overload")?;
         }
+        if self.has_staging {
+            writeln!(f, "staging")?;
+        }
         if let Some(duration) = self.duration_ns {
             writeln!(f, "duration    {duration}ns")?;
         }
@@ -196,6 +201,7 @@ struct Draft {
     tiering: Option<()>,
     queues: Option<()>,
     overload: Option<()>,
+    staging: Option<()>,
     duration_ns: Option<u64>,
     idle: BTreeSet<u16>,
     kinds: Option<Vec<FaultKind>>,
@@ -234,6 +240,7 @@ impl Draft {
             "tiering" if value.is_empty() => once(&mut self.tiering, key, ()),
             "queues" if value.is_empty() => once(&mut self.queues, key, ()),
             "overload" if value.is_empty() => once(&mut self.overload, key, ()),
+            "staging" if value.is_empty() => once(&mut self.staging, key, ()),
             "duration" => once(&mut self.duration_ns, key, parse_time(value)?),
             "idle" => {
                 let numbers = value.split_whitespace().map(str::parse::<u16>);
@@ -248,7 +255,7 @@ impl Draft {
                 Ok(())
             }
             other => Err(format!(
-                "{other:?} is none of test, seed, operations, brokers, transactions, access, sickness, upgrade, tiering, queues, overload, duration, idle, faults and fault"
+                "{other:?} is none of test, seed, operations, brokers, transactions, access, sickness, upgrade, tiering, queues, overload, staging, duration, idle, faults and fault"
             )),
         }
     }
@@ -284,6 +291,7 @@ impl Draft {
             has_tiering: self.tiering.is_some(),
             has_queues: self.queues.is_some(),
             has_overload: self.overload.is_some(),
+            has_staging: self.staging.is_some(),
             duration_ns: self.duration_ns,
             idle: self.idle,
             faults,

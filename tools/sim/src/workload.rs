@@ -49,6 +49,11 @@ impl Workload {
             Some(it) => topics.tiered(it),
             None => topics,
         };
+        let topics = match &setup.staging {
+            // The key needs the newest level.
+            Some(it) if setup.raise_at.is_none() => topics.staged(&it.topics),
+            Some(_) | None => topics,
+        };
         let mut parts = Parts::draw(&mut dice);
         let mut operations = setup.operations * SURPLUS_PERCENT / 100;
         if has_transactions {
@@ -222,12 +227,21 @@ impl Casting<'_> {
             id: ActorId(id),
             broker: BrokerId(u16::try_from(broker).unwrap_or(0)),
             listener: Listener::Plain,
+            client_id: "sim",
             brokers: self.setup.brokers,
             topics: self.topics.clone(),
             budget,
             until: Mono(self.setup.duration_ns),
             dice: Dice::new(self.seed.stream(Purpose::Actor, id)),
         }
+    }
+
+    /// For a client that asks whoever Metadata names. It may have a rack, or reach one node only.
+    fn placed(&mut self, mut terms: Terms) -> Terms {
+        if let Some(staging) = &self.setup.staging {
+            terms.client_id = staging.client_id(self.seed, terms.id);
+        }
+        self.perhaps_confined(terms)
     }
 
     /// One scanner for each broker.
@@ -242,7 +256,7 @@ impl Casting<'_> {
 
     fn play(&mut self, part: Part, budget: u64) -> Box<dyn Actor> {
         let (terms, session_ms) = (self.terms(budget), self.session_ms());
-        self.perhaps_confined(terms)
+        self.placed(terms)
             .play(part, async move |client| {
                 let _metadata = client.follow_metadata();
                 match part {
@@ -267,7 +281,7 @@ impl Casting<'_> {
             // The others ask each broker by itself.
             let terms = match role {
                 TxnRole::Writer { .. } | TxnRole::Transformer { .. } => {
-                    self.perhaps_confined(terms)
+                    self.placed(terms)
                 }
                 TxnRole::Operator | TxnRole::Reader | TxnRole::Auditor => terms,
             };

@@ -7,6 +7,7 @@ mod event;
 mod faults;
 mod raise;
 mod stage;
+mod staging;
 mod switch;
 mod trace;
 
@@ -19,7 +20,7 @@ use chronik_model::{LeaderEpoch, Mono};
 use chronik_node::{Ballot, ClusterView, Shard};
 
 use crate::actor::{Actor, ActorId, ActorInput, ActorOutputs, BrokerId, Link, LinkOp};
-use crate::bucket::Bucket;
+use crate::bucket::{Bucket, StagingBucket};
 use crate::checker::{Excuses, Rule, Violation};
 use crate::history::{Entry, Happening};
 use crate::host::Host;
@@ -233,6 +234,8 @@ impl World {
         let mut stage = Stage::new(seed, network, trace, watch);
         let bucket = |tiering| Bucket::new(seed, tiering, &mut stage.counters);
         stage.bucket = setup.tiering.as_ref().map(bucket);
+        let bucket = |staging| StagingBucket::new(seed, staging, &mut stage.counters);
+        stage.staging = setup.staging.as_ref().map(bucket);
         Self {
             stage,
             hosts: (0..setup.brokers).map(host).collect(),
@@ -353,6 +356,7 @@ impl World {
         self.plan.faults.clear();
         self.switching = None;
         self.stage.bucket.iter_mut().for_each(Bucket::heal);
+        self.stage.staging.iter_mut().for_each(StagingBucket::heal);
         for host in &mut self.hosts {
             host.heal(&mut self.stage);
         }
@@ -462,6 +466,8 @@ impl World {
             Event::Raise => self.raise(),
             Event::Switch(number) => self.switch(number),
             Event::Bucket => self.step_bucket(),
+            Event::StagingSwitch(number) => self.switch_staging(number),
+            Event::StagingBucket => self.step_staging_bucket(),
             Event::Start(broker, life) => {
                 let host = self.hosts.get_mut(usize::from(broker.0));
                 if let Some(host) = host.filter(|host| host.life() == life) {

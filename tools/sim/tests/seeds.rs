@@ -95,6 +95,7 @@ fn records_leave_for_the_bucket_and_are_read_back() {
     for (brokers, seeds) in [(1, 0..8), (3, 0..4)] {
         let options = Options {
             tiering: Share::Always,
+            staging: Share::Never,
             access: Share::Never,
             operations: 250,
             ..Options::of_brokers(brokers..=brokers)
@@ -115,12 +116,36 @@ fn records_leave_for_the_bucket_and_are_read_back() {
     }
 }
 
+#[test]
+fn records_of_staged_topics_go_through_the_bucket() {
+    let mut counters = BTreeMap::<_, u64>::new();
+    let options = Options {
+        staging: Share::Always,
+        overload: Share::Never,
+        ..Options::of_brokers(3..=3)
+    };
+    for seed in 0..4 {
+        let report = Launch::draw(seed, &options).run();
+        assert_eq!(
+            report.violation, None,
+            "chronik-sim run --seed {seed} --brokers 3 --overload never --staging always"
+        );
+        for (name, count) in report.counters {
+            *counters.entry(name).or_default() += count;
+        }
+    }
+    for name in ["writes", "reads", "stubs-forwarded", "stubs-pushed"] {
+        assert!(counters[format!("staging-{name}").as_str()] > 0, "{name}");
+    }
+}
+
 /// Without flow control, the requests of the first one would wait for longer than 30 s.
 #[test]
 fn a_load_that_is_faster_than_the_disks_only_waits() {
     for (brokers, seed) in [(1, 9), (3, 12)] {
         let options = Options {
             overload: Share::Always,
+            staging: Share::Never,
             kinds: Vec::new(),
             operations: 50,
             transactions: Share::Never,

@@ -199,7 +199,7 @@ impl Entry {
             .open
             .take_if(|it| it.closes_at <= cx.now || unheld.is_some())
         {
-            let is_small = open.bytes < LEAST_OBJECT_BYTES.min(most_object_bytes(cx));
+            let is_small = open.bytes < cx.size(LEAST_OBJECT_BYTES).min(most_object_bytes(cx));
             let deadline = open.since + cx.view.broker.staging.timeout;
             let mut object = Object::new(cx, self.next_id(), deadline, open.requests);
             match unheld.or_else(|| is_small.then_some(DirectCause::SmallObject)) {
@@ -331,7 +331,7 @@ impl Open {
             return cx.now;
         }
         let is_stuck = is_alone
-            && self.bytes >= EARLY_OBJECT_BYTES
+            && self.bytes >= cx.size(EARLY_OBJECT_BYTES)
             && self.counts.values().all(|it| FULL_WINDOW.contains(it));
         match is_stuck {
             true => lingered.min(self.last_arrival.plus_ms(QUIET_MS)),
@@ -342,5 +342,5 @@ impl Open {
 
 /// The requests of an object and its copy take half of their share at most, so that the next one can gather.
 fn most_object_bytes(cx: &Context<'_>) -> u64 {
-    MOST_OBJECT_BYTES.min(cx.memory.staging_share() / 4)
+    cx.size(MOST_OBJECT_BYTES).min(cx.memory.staging_share() / 4)
 }

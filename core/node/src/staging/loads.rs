@@ -62,13 +62,14 @@ impl Loads {
         if pieces.is_empty() || self.under_way.contains_key(&object) {
             return;
         }
+        let (gap_bytes, least_bytes) = (cx.size(GAP_BYTES), cx.size(LEAST_READ_BYTES));
         let is_near = |one: &Piece, next: &Piece| {
             let gap = next.range().start.checked_sub(one.range().end);
-            gap.is_some_and(|it| it <= GAP_BYTES)
+            gap.is_some_and(|it| it <= gap_bytes)
         };
         let ranges = pieces.chunk_by(is_near).filter_map(|run| {
             let range = run.first()?.range().start..run.last()?.range().end;
-            Some(((range.end - range.start).max(LEAST_READ_BYTES), range, run))
+            Some(((range.end - range.start).max(least_bytes), range, run))
         });
         let ranges = Vec::from_iter(ranges);
         let bytes: u64 = ranges.iter().map(|it| it.0).sum();

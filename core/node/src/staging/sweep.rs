@@ -12,13 +12,14 @@ use chronik_tier::{ObjectData, ObjectError, ObjectOp};
 use super::Context;
 use super::store::Job;
 
-const INTERVAL_MS: i64 = 600_000;
+pub(super) const INTERVAL_MS: i64 = 600_000;
 /// Names in one listing. Any others have their turn when these are gone.
 const MOST_LISTED: usize = 10_000;
 
 /// What the last listing has shown.
 #[derive(Debug, Default)]
 pub(super) struct Sweep {
+    interval_ms: i64,
     due: Option<Mono>,
     seen: BTreeSet<ObjectId>,
     /// They go one at a time, so that no write waits for a thread.
@@ -28,12 +29,19 @@ pub(super) struct Sweep {
 }
 
 impl Sweep {
+    pub(super) fn new(interval_ms: i64) -> Self {
+        Self {
+            interval_ms,
+            ..Self::default()
+        }
+    }
+
     pub(super) const fn deadline(&self) -> Option<Mono> {
         self.due
     }
 
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
-        let next = cx.now.plus_ms(INTERVAL_MS);
+        let next = cx.now.plus_ms(self.interval_ms);
         if cx.now < *self.due.get_or_insert(next) {
             return;
         }

@@ -353,6 +353,11 @@ impl Checker {
                 asked,
                 offsets,
             } => self.commits_read(at, *asked, *group, offsets)?,
+            Fact::OutOfRange {
+                place,
+                asked,
+                position,
+            } => self.records.out_of_range(*place, *asked, *position)?,
             Fact::EndRead { place, asked, end } => self.records.end_read(*place, *asked, *end)?,
             Fact::Scanned {
                 place,

@@ -362,6 +362,33 @@ impl Records {
         self.check_end(place, self.binding(place, asked), end)
     }
 
+    /// A consumer was told that its position does not exist. Only a cluster is judged: there a follower may say so, which
+    /// can lack what the leader has.
+    pub(super) fn out_of_range(
+        &mut self,
+        place: Place,
+        asked: Mono,
+        position: i64,
+    ) -> Result<(), Violation> {
+        let keeps_all = self.topics.get(&place.topic).is_some_and(|it| {
+            it.safety == Safety::Durable && it.cleanup != Cleanup::Retention && it.going.is_none()
+        });
+        if !self.has_followers || !keeps_all {
+            return Ok(());
+        }
+        let asked = self.binding(place, asked);
+        let log = self.log(place);
+        let kept = log.deletable..=log.ends.before(asked);
+        if !kept.contains(&position) {
+            return Ok(());
+        }
+        let what = format!(
+            "offset {position} of {} is out of range, although the log has {kept:?}",
+            self.place_name(place)
+        );
+        Err(self.broken(Rule::Reset, what))
+    }
+
     /// A fetch was answered.
     pub(super) fn fetched(&mut self, fetched: &Fetched<'_>) -> Result<(), Violation> {
         if self.is_going(fetched.place) {

@@ -145,6 +145,10 @@ pub enum Rule {
     Stuck,
     /// Every request is answered: none waits for memory that only another waiting one could give back.
     Unanswered,
+    /// No consumer is told to give up a position that its partition has.
+    Reset,
+    /// Staging holds no request for too long, sends no stub in vain, and leaves nothing behind.
+    Staging,
     /// No leader deletes by a clock that is days ahead, or checks and stamps by one that is days behind.
     WrongClock,
     /// No machine panics, and no assertion of theirs fails.
@@ -155,7 +159,7 @@ pub enum Rule {
 
 impl Rule {
     /// Every rule.
-    pub const ALL: [Self; 72] = [
+    pub const ALL: [Self; 74] = [
         Self::Lost,
         Self::Withdrawn,
         Self::Unseen,
@@ -225,6 +229,8 @@ impl Rule {
         Self::Coordinator,
         Self::Stuck,
         Self::Unanswered,
+        Self::Reset,
+        Self::Staging,
         Self::WrongClock,
         Self::Panicked,
         Self::Diverged,
@@ -557,6 +563,15 @@ impl Rule {
                 "stuck",
                 "Some time after the last fault every broker serves and every client's request is \
                  answered.",
+            ),
+            Self::Reset => (
+                "consumer reset",
+                "No node answers OFFSET_OUT_OF_RANGE for an offset that the partition has, not even a follower that lacks it.",
+            ),
+            Self::Staging => (
+                "staging",
+                "No request waits for the bucket beyond chronik.staging.timeout.ms. Until a node fails, each stub finds \
+                 its records. In the end, no memory and no object is left.",
             ),
             Self::Unanswered => (
                 "unanswered",

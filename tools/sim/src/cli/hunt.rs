@@ -63,6 +63,9 @@ const OF_OVERLOADS: &[Mutant] = &[
 /// The mutants from this one on need logins, ACLs, quotas, forwarding or a restore, and some of them a cluster.
 const FIRST_OF_ACCESS: Mutant = Mutant::ServedAfterFailedLogin;
 
+/// Among those, these need staged topics.
+const OF_STAGING: RangeInclusive<Mutant> = Mutant::HeldRequestOvertaken..=Mutant::LeftObjectsStay;
+
 /// Among those, these need two clusters.
 const OF_MIRRORS: Range<Mutant> = Mutant::RefusalOrphans..Mutant::RestoreAnsweredEarly;
 
@@ -144,6 +147,12 @@ fn worlds(chosen: Option<Mutant>) -> Vec<World> {
     if chosen.is_some_and(|it| OF_OVERLOADS.contains(&it)) {
         return [1..=1, 3..=3].map(overloaded).map(launch).into();
     }
+    if chosen.is_some_and(|it| OF_STAGING.contains(&it)) {
+        return vec![launch(Options {
+            staging: Share::Always,
+            ..Options::of_brokers(3..=5)
+        })];
+    }
     let has_mirrors = chosen.is_none_or(|it| OF_MIRRORS.contains(&it));
     let has_registry = chosen.is_none_or(|it| (FIRST_OF_REGISTRY..FIRST_OF_QUEUES).contains(&it));
     let mut worlds: Vec<World> = Vec::new();
@@ -180,6 +189,7 @@ fn worlds(chosen: Option<Mutant>) -> Vec<World> {
 fn overloaded(brokers: RangeInclusive<u16>) -> Options {
     Options {
         overload: Share::Always,
+        staging: Share::Never,
         kinds: Vec::new(),
         operations: 50,
         transactions: Share::Never,
@@ -197,6 +207,7 @@ fn tiered(brokers: RangeInclusive<u16>) -> Options {
         access: Share::Never,
         queues: Share::Never,
         overload: Share::Never,
+        staging: Share::Never,
         operations: 250,
         ..Options::of_brokers(brokers)
     }
@@ -207,6 +218,7 @@ fn with_queues(brokers: RangeInclusive<u16>) -> Options {
     Options {
         queues: Share::Always,
         overload: Share::Never,
+        staging: Share::Never,
         access: Share::Never,
         upgrade: Share::Never,
         ..Options::of_brokers(brokers)
@@ -239,6 +251,7 @@ fn options(chosen: Option<Mutant>) -> Vec<Options> {
         sickness: chosen.map_or(Share::Sometimes, |_| Share::Never),
         queues: chosen.map_or(Share::Sometimes, |_| Share::Never),
         overload: chosen.map_or(Share::Sometimes, |_| Share::Never),
+        staging: chosen.map_or(Share::Sometimes, |_| Share::Never),
         upgrade,
         ..Options::of_brokers(brokers)
     });

@@ -69,6 +69,9 @@ pub(super) fn print(launch: &Launch, report: &Report, chronicle: &Chronicle) {
     if let Some((overload, throughput)) = setup.overload.zip(setup.pace.throughput) {
         println!("{overload:?}\n{throughput:?}\n{:?}\n", setup.hardware);
     }
+    if let Some(staging) = &setup.staging {
+        println!("{staging:?}\n");
+    }
     println!("{chronicle}");
     match &report.violation {
         None => println!("Every promise was kept."),

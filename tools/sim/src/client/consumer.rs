@@ -219,6 +219,14 @@ impl Consumer {
         let (place, code) = (partition.place(), data.error_code);
         if code != 0 {
             let what = format!("Fetch answers with error {code} for {place}");
+            if code == ErrorCode::OffsetOutOfRange.code() {
+                let asked = client.asked;
+                client.note(Fact::OutOfRange {
+                    place,
+                    asked,
+                    position,
+                });
+            }
             if is_among(code, &ELSEWHERE) || is_among(code, &OTHER_EPOCH) {
                 client.refresh_soon();
             } else if !is_among(code, &UNREADABLE) {

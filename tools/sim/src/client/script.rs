@@ -34,6 +34,8 @@ pub(crate) struct Terms {
     pub(crate) broker: BrokerId,
     /// Where it connects to. If that listener forwards, it reaches no other broker.
     pub(crate) listener: Listener,
+    /// It names its rack here, if it has one.
+    pub(crate) client_id: &'static str,
     pub(crate) brokers: u16,
     /// The topics of the workload.
     pub(crate) topics: Topics,
@@ -51,6 +53,7 @@ impl Terms {
             id: ActorId(0),
             broker: BrokerId(0),
             listener: Listener::Plain,
+            client_id: "sim",
             brokers,
             topics: Topics::default(),
             budget: u64::MAX,

@@ -3,6 +3,8 @@
 
 use std::rc::Rc;
 
+use chronik_model::config::StagingSettings;
+
 use super::dice::Dice;
 use super::group::FIRST_WITHOUT_MEMBERS;
 use crate::history::{Cleanup, JobSettings, Safety};
@@ -99,6 +101,17 @@ impl Topics {
             if index != 1 {
                 plan.configs.extend_from_slice(&tiering.configs);
             }
+        }
+        Self(plans.into())
+    }
+
+    /// The same topics, of which these are staged from their beginning.
+    pub(crate) fn staged(&self, names: &[&str]) -> Self {
+        let mut plans = self.0.to_vec();
+        for plan in plans.iter_mut().filter(|it| names.contains(&it.name)) {
+            // Batches that the leader packs anew are not staged. The admin sets a codec now and then.
+            plan.configs.retain(|it| it.0 != "compression.type");
+            (plan.configs).push((StagingSettings::TOPIC_KEY, "true".to_owned()));
         }
         Self(plans.into())
     }

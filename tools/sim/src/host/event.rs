@@ -18,6 +18,8 @@ pub enum Machine {
     Peers,
     /// Tiered storage.
     Remote,
+    /// Replication through a bucket.
+    Staging,
 }
 
 /// One thing that is due in a broker's process. Where something waits in a queue, the event says which queue moves.
@@ -59,6 +61,8 @@ pub enum HostEvent {
     Peers(u16),
     /// The machine of tiered storage takes what is first in this line.
     Remote(u16),
+    /// The machine of staging takes what is first in its only line.
+    Staging,
     /// The process, or with it the machine, dies.
     Die {
         /// The machine.
@@ -108,6 +112,8 @@ impl HostEvent {
             Self::MarkEnd => 32 << 32,
             Self::Tick(Machine::Remote) => 33 << 32,
             Self::Remote(line) => 34 << 32 | line as u64,
+            Self::Tick(Machine::Staging) => 36 << 32,
+            Self::Staging => 37 << 32,
             Self::Die { power } => 15 << 32 | power as u64,
         }
     }

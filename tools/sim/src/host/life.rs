@@ -148,6 +148,7 @@ impl Host {
         let (mut node, wanted) = Node::new(started, &self.setup, (self.id, self.hardware), delays);
         node.marks.durable = level;
         node.remote = self.new_remote();
+        node.staging = self.new_staging(&node.memory);
         if let Some(bucket) = &mut stage.bucket {
             bucket.see_recovered((self.id, self.life), &node.shards);
         }

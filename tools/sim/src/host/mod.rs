@@ -23,6 +23,7 @@ mod remote;
 mod rot;
 mod sickness;
 mod sockets;
+mod staging;
 mod start;
 mod steps;
 mod survey;
@@ -325,6 +326,7 @@ impl Host {
                     node.step_remote(stage, &moment, input);
                 }
             }
+            HostEvent::Staging => node.serve_staging(stage, &moment),
             HostEvent::EndTurn(frontend) => node.end_turn(stage, &moment, frontend),
             HostEvent::Tunnel(frontend) => node.serve_tunnel(stage, &moment, frontend),
             HostEvent::Read(frontend, id) => node.read(stage, &moment, frontend, id),

@@ -7,7 +7,7 @@ use chronik_model::{Mono, Now, TimeRange};
 use chronik_node::{
     ClusterView, Directory, DirectoryInput, DirectoryWrite, FetchSessions, FrameLimits, Frontend,
     FrontendConfig, FrontendId, FrontendInput, Identity, Message, Peers, PeersInput, Quorum,
-    QuorumInput, Remote, RemoteInput, Shard, ShardInput, ShardRequest, Started,
+    QuorumInput, Remote, RemoteInput, Shard, ShardInput, ShardRequest, StagingInput, Started,
 };
 
 use super::journal::Journal;
@@ -19,6 +19,7 @@ use super::memory::{MemoryNews, Standstill};
 use super::pool::Pool;
 use super::process::Ending;
 use super::sockets::ClientSockets;
+use super::staging::HostedStaging;
 use super::tunnels::Tunnels;
 use super::volume::Volume;
 use super::{HostEvent, Machine};
@@ -39,7 +40,7 @@ pub(super) enum From {
     Process,
     /// There is none in a broker that is alone.
     Peers,
-    /// There is none without a bucket.
+    /// The machines of tiered storage and of staging. There is none without a bucket.
     Remote,
 }
 
@@ -71,6 +72,7 @@ pub(super) struct Node {
     pub(super) directory: Directory,
     pub(super) peers: Peers,
     pub(super) remote: Option<Remote>,
+    pub(super) staging: Option<HostedStaging>,
     pub(super) links: Links,
     pub(super) tunnels: Tunnels,
     pub(super) shards: Vec<Shard>,
@@ -99,7 +101,7 @@ pub(super) struct Node {
     /// By frontend: shards that it asked since its last end of turn, as bits.
     pub(super) turns: Vec<u64>,
     pub(super) view: Option<Arc<ClusterView>>,
-    /// Shards first, then frontends, the controller, the directory, the peers and the remote machine.
+    /// Shards first, then frontends, the controller, the directory, the peers, the remote machine and staging.
     armed: Vec<Option<Armed>>,
     pub(super) registered: bool,
     /// The process is to end.
@@ -130,9 +132,9 @@ impl Node {
         let limits = FrameLimits {
             max_frame_bytes: setup.max_frame_bytes,
         };
-        let optional = match setup.tiering {
-            Some(_) => 2,
-            None => u16::from(setup.brokers > 1),
+        let optional = match setup.tiering.is_some() || setup.staging.is_some() {
+            true => 2,
+            false => u16::from(setup.brokers > 1),
         };
         let senders = frontends + shards + From::OTHERS + optional;
         let node = Self {
@@ -140,6 +142,7 @@ impl Node {
             directory: started.directory,
             peers: started.peers,
             remote: None,
+            staging: None,
             links: Links::default(),
             tunnels: Tunnels::default(),
             shards: started.shards,
@@ -168,7 +171,7 @@ impl Node {
             to_remote: Mail::new(1, senders),
             turns: vec![0; usize::from(frontends)],
             view: None,
-            armed: vec![None; usize::from(shards + frontends) + 4],
+            armed: vec![None; usize::from(shards + frontends) + 5],
             registered: false,
             halted: false,
             may_be_removed: setup.joining.is_some(),
@@ -408,6 +411,7 @@ impl Node {
             Machine::Directory => self.step_directory(stage, moment, DirectoryInput::Tick),
             Machine::Peers => self.step_peers(stage, moment, PeersInput::Tick),
             Machine::Remote => self.step_remote(stage, moment, RemoteInput::Tick),
+            Machine::Staging => self.step_staging(stage, moment, StagingInput::Tick),
         }
     }
 
@@ -422,6 +426,7 @@ impl Node {
             Machine::Directory => self.directory.deadline(),
             Machine::Peers => self.peers.deadline(),
             Machine::Remote => self.remote.as_ref().and_then(Remote::deadline),
+            Machine::Staging => self.staging.as_ref().and_then(HostedStaging::deadline),
         }
     }
 
@@ -451,6 +456,7 @@ impl Node {
             Machine::Directory => self.shards.len() + usize::from(self.frontend_count) + 1,
             Machine::Peers => self.shards.len() + usize::from(self.frontend_count) + 2,
             Machine::Remote => self.shards.len() + usize::from(self.frontend_count) + 3,
+            Machine::Staging => self.shards.len() + usize::from(self.frontend_count) + 4,
         }
     }
 }

@@ -79,7 +79,7 @@ impl Node {
                 self.end_links(stage, moment);
                 self.end_tunnels(stage, moment);
                 self.frontends.clear();
-                self.remote = None;
+                (self.remote, self.staging) = (None, None);
                 self.ending = Ending::FrontendsGone;
             }
             Order::EndJournal => {

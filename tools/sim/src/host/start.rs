@@ -57,10 +57,13 @@ pub(super) fn prepare(
     };
     check_ring(disk, &meta)?;
     let half_a_file = usize::try_from(setup.journal_file_bytes / 2).unwrap_or(usize::MAX);
+    let identity = identity(broker, setup);
+    let rack = identity.rack.clone().filter(|_| setup.staging.is_some());
+    let rack = rack.map(|it| ("broker.rack".to_owned(), it));
     Ok(Start {
         meta,
-        identity: identity(broker, setup),
-        settings: setup.settings.iter().cloned().collect(),
+        identity,
+        settings: setup.settings.iter().cloned().chain(rack).collect(),
         incarnation: chance.bytes16(),
         shard_count: hardware.threads.shards,
         memory_bytes: hardware.memory_bytes,
@@ -91,7 +94,10 @@ pub(super) fn identity(broker: BrokerId, setup: &Setup) -> Identity {
         node_id: node_id(broker),
         cluster_id: cluster_id(setup.cluster),
         listeners: endpoints(broker, setup),
-        rack: setup.joining.map(|_| (broker.0 / 2).to_string()),
+        rack: match &setup.staging {
+            Some(staging) => Some((broker.0 % staging.racks).to_string()),
+            None => setup.joining.map(|_| (broker.0 / 2).to_string()),
+        },
         nodes: usize::from(setup.brokers),
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use chronik_model::ErrorCode;
 use chronik_node::{
     Ballot, DirectoryInput, FrontendInput, FrontendOutput, HealthSign, Message, PartitionAnswer,
-    PeersInput, QuorumInput, RemoteInput, ShardInput, ShardOutputs, ShardReply,
+    PeersInput, QuorumInput, RemoteInput, ShardInput, ShardOutputs, ShardReply, StagingInput,
 };
 use chronik_storage::journal::scheduler::Input;
 
@@ -108,7 +108,8 @@ impl Node {
                 Message::Frontend(frontend, input) => {
                     self.tell_frontend(stage, moment, (from, frontend.0), input);
                 }
-                Message::Status(..) | Message::Staging(_) => {}
+                Message::Status(..) => {}
+                Message::Staging(input) => self.tell_staging(stage, moment, *input),
                 Message::Suspect(node_id) => {
                     for frontend in 0..self.frontend_count {
                         let input = FrontendInput::Suspect(node_id);
@@ -117,6 +118,7 @@ impl Node {
                 }
                 Message::Published(view) => {
                     stage.show_bucket(&view);
+                    self.tell_staging(stage, moment, StagingInput::View(Arc::clone(&view)));
                     for frontend in 0..self.frontend_count {
                         let input = FrontendInput::View(Arc::clone(&view));
                         self.tell_frontend(stage, moment, (from, frontend), input);
@@ -155,6 +157,9 @@ impl Node {
         input: ShardInput,
     ) {
         follow(stage, moment, "shard", &input);
+        if let ShardInput::Pushed(_, Some(frame)) = &input {
+            self.check_pushed_stubs(stage, moment, frame);
+        }
         // The end of the turn asks for the commit, which then holds all of the turn's requests.
         let mut more_follows = false;
         if let ShardInput::Requests(requests) = &input {
@@ -265,6 +270,9 @@ impl Node {
         if let FrontendInput::Push(id, frame) = &input {
             self.check_push(stage, moment, (frontend, *id), frame);
         }
+        if let FrontendInput::Frame(_, frame) = &input {
+            self.check_forwarded_stubs(stage, moment, frame);
+        }
         let mut inputs = VecDeque::from([input]);
         while let Some(input) = inputs.pop_front() {
             let Some(machine) = self.frontends.get_mut(usize::from(frontend)) else {
@@ -329,7 +337,7 @@ impl Node {
                     ticket,
                 });
             }
-            FrontendOutput::Stage(_) => panic!("no topic is staged here"),
+            FrontendOutput::Stage(it) => self.tell_staging(stage, moment, StagingInput::Hold(it)),
             FrontendOutput::Volume(ticket)
             | FrontendOutput::Status(ticket, _)
             | FrontendOutput::Registry(ticket, _)

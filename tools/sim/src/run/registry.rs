@@ -30,6 +30,7 @@ pub fn registry(seed: Seed, has_faults: bool, tracer: Option<Tracer>) -> Report 
         access: Share::Always,
         upgrade: Share::Never,
         overload: Share::Never,
+        staging: Share::Never,
         ..Options::of_brokers(3..=5)
     };
     options.kinds.retain(|_| has_faults);

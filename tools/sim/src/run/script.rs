@@ -35,6 +35,8 @@ pub struct Options {
     pub queues: Share,
     /// Which seeds have disks and links with a throughput, and clients that send more.
     pub overload: Share,
+    /// Which seeds of clusters have racks and staged topics. They begin at the newest level.
+    pub staging: Share,
 }
 
 /// Which seeds have something.
@@ -42,7 +44,7 @@ pub struct Options {
 pub enum Share {
     /// No seed.
     Never,
-    /// One seed in three; with queues or an overload, one in eight. The others run as with `never`.
+    /// One seed in three; with queues, an overload or staging, one in eight. The others run as with `never`.
     Sometimes,
     /// Every seed.
     Always,
@@ -92,6 +94,7 @@ impl Default for Options {
             tiering: Share::Never,
             queues: Share::Sometimes,
             overload: Share::Sometimes,
+            staging: Share::Sometimes,
         }
     }
 }
@@ -153,7 +156,8 @@ impl Script {
             plan.faults.extend(sickness::draw(&mut rng, &odds));
             plan.faults.sort_by_key(|fault| (fault.at, fault.seed));
         }
-        let may_upgrade = setup.tiering.is_none() || options.upgrade == Share::Always;
+        let has_bucket = setup.tiering.is_some() || setup.staging.is_some();
+        let may_upgrade = !has_bucket || options.upgrade == Share::Always;
         if may_upgrade && options.upgrade.has(seed.stream(Purpose::Upgrade, 0)) {
             super::upgrade::draw(seed, &odds, &mut setup, &mut plan);
         }
@@ -200,6 +204,9 @@ fn draw_setup(seed: Seed, options: &Options) -> Setup {
     } else if brokers == 1 && seed.stream(Purpose::Setup, 6).below(12) == 0 {
         // A cluster would demote a node whose journal stands still, and the checker would know of no fault.
         setup.delay_trims();
+    }
+    if brokers > 1 && (options.staging).has_one_in(8, seed.stream(Purpose::Staging, 0)) {
+        super::staging::draw(seed, &mut setup, !options.kinds.is_empty());
     }
     setup
 }

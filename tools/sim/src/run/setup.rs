@@ -7,7 +7,7 @@ use chronik_model::{Level, Mono};
 use chronik_node::{SnapshotPolicy, Threads};
 use chronik_security::authorizer::AUTHORIZER_CLASSES;
 
-use super::{Overload, QueueSetup, TierSetup};
+use super::{Overload, QueueSetup, StagingSetup, TierSetup};
 use crate::actor::{BrokerId, Listener};
 use crate::plan::FaultKind;
 use crate::random::{Purpose, Seed};
@@ -73,6 +73,8 @@ pub struct Setup {
     pub queues: Option<QueueSetup>,
     /// `None` in a run whose clients send no more than disks and links take.
     pub overload: Option<Overload>,
+    /// `None` in a run without racks and staged topics.
+    pub staging: Option<StagingSetup>,
     /// When the metadata is written down as a whole; `None` for what the settings say.
     pub snapshots: Option<SnapshotPolicy>,
     /// `None` if all brokers found the cluster together, and none is ever removed.
@@ -208,6 +210,7 @@ impl Setup {
             tiering: None,
             queues: None,
             overload: None,
+            staging: None,
             snapshots: None,
             joining: None,
             duration_ns: pick(&mut rng, &[30, 40, 50]) * 1_000_000_000,
@@ -427,6 +430,7 @@ mod tests {
             cluster.transact(Seed(seed));
             cluster.guard();
             crate::run::queues::draw(Seed(seed), &mut cluster);
+            crate::run::staging::draw(Seed(seed), &mut cluster, true);
             let settings = Setup::draw(Seed(seed), 1).settings;
             for (name, value) in settings.into_iter().chain(cluster.settings) {
                 let key = broker_key(&name).unwrap_or_else(|| panic!("{name}"));

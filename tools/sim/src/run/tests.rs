@@ -64,6 +64,7 @@ fn script(seed: u64, options: &Options) -> Script {
     let options = Options {
         queues: Share::Never,
         overload: Share::Never,
+        staging: Share::Never,
         ..options.clone()
     };
     let mut script = Script::draw(Seed(seed), &options);

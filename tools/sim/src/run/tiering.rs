@@ -215,7 +215,7 @@ pub(super) fn aim(seed: Seed, kinds: &[FaultKind], odds: &Odds, setup: &Setup, p
     plan.faults.sort_by_key(|fault| (fault.at, fault.seed));
 }
 
-fn any_broker(rng: &mut Rng, brokers: u16) -> BrokerId {
+pub(super) fn any_broker(rng: &mut Rng, brokers: u16) -> BrokerId {
     BrokerId(u16::try_from(rng.below(brokers.into())).unwrap_or(0))
 }
 

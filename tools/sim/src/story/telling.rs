@@ -127,6 +127,7 @@ pub(super) fn fact(names: &Names, fact: &Fact) -> String {
         | Fact::SendEnded { .. }
         | Fact::OutOfOrder(_)
         | Fact::Read { .. }
+        | Fact::OutOfRange { .. }
         | Fact::EndRead { .. }
         | Fact::Scanned { .. } => record(names, fact),
         Fact::Owns { .. }
@@ -229,6 +230,9 @@ fn record(names: &Names, fact: &Fact) -> String {
             self::records(records),
             self::reader(*reader)
         ),
+        Fact::OutOfRange {
+            place, position, ..
+        } => format!("{} has no offset {position}", names.place(*place)),
         Fact::EndRead { place, asked, end } => {
             let asked = Clock(*asked).to_string();
             format!(

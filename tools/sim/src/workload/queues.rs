@@ -55,7 +55,7 @@ impl Casting<'_> {
             let members = self.dice.between(2, most);
             for _ in 0..members {
                 let terms = self.terms(operations / members);
-                let terms = self.perhaps_confined(terms);
+                let terms = self.placed(terms);
                 let queue = queue.clone();
                 let script = async move |it: &mut Client| shares::worker::run(it, &queue).await;
                 actors.push(terms.play("share member", script));
@@ -71,7 +71,7 @@ impl Casting<'_> {
         for process in 0..chance.pick(&[0, 0, 2, 3]) {
             for _ in 0..chance.pick(&[1, 2, 2]) {
                 let terms = self.terms(u64::MAX);
-                let terms = self.perhaps_confined(terms);
+                let terms = self.placed(terms);
                 let script =
                     async move |it: &mut Client| streams::run(it, process, LASTING[0]).await;
                 actors.push(terms.play("streams thread", script));

@@ -25,6 +25,10 @@ pub enum Event {
     Switch(u32),
     /// A request to the bucket may take effect, or its answer arrive.
     Bucket,
+    /// The operator switches the staging of a topic.
+    StagingSwitch(u32),
+    /// As [`Self::Bucket`], for that of staging.
+    StagingBucket,
     /// A broker is started, if it still waits for this start.
     Start(BrokerId, u32),
     /// The operator gives a broker that is of no use any more a new life.
@@ -43,6 +47,8 @@ impl Event {
             Self::Raise => 32 << 56,
             Self::Bucket => 33 << 56,
             Self::Switch(index) => 34 << 56 | index as u64,
+            Self::StagingSwitch(index) => 35 << 56 | index as u64,
+            Self::StagingBucket => 36 << 56,
             Self::Start(_, life) => 5 << 56 | life as u64,
             Self::Replace(_, life) => 6 << 56 | life as u64,
         }
@@ -64,6 +70,8 @@ impl fmt::Display for Event {
             Self::Raise => f.write_str("the operator asks for the raise"),
             Self::Switch(index) => write!(f, "the operator asks for switch {index}"),
             Self::Bucket => f.write_str("the bucket"),
+            Self::StagingSwitch(index) => write!(f, "the operator asks for switch {index} of staging"),
+            Self::StagingBucket => f.write_str("the staging bucket"),
             Self::Start(broker, _) => write!(f, "broker {}: start", broker.0),
             Self::Replace(broker, _) => write!(f, "broker {}: replaced", broker.0),
         }

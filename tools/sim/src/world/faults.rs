@@ -193,6 +193,7 @@ impl World {
     }
 
     fn announce(&mut self, fault: Fault) {
+        self.stage.has_seen_fault = true;
         self.stage.note(Note::Fault(fault));
         self.stage.happened(Happening::Fault(fault));
     }

@@ -8,7 +8,7 @@ use chronik_node::ClusterView;
 use chronik_tier::ObjectRequest;
 
 use crate::actor::{ActorId, BrokerId};
-use crate::bucket::{Bucket, Sender};
+use crate::bucket::{Bucket, Sender, StagingBucket};
 use crate::history::{Entry, Event as HistoryEvent, Fact, Happening};
 use crate::host::StatusQuestion;
 use crate::network::{Network, Times};
@@ -27,6 +27,7 @@ pub struct Stage {
     pub(crate) bucket: Option<Bucket>,
     /// Without that bucket: the requests to buckets that several worlds share. The run takes them from here.
     pub(crate) store_requests: Vec<StoreRequest>,
+    pub(crate) staging: Option<StagingBucket>,
     /// The world answers them, as one host does not see the others.
     pub(crate) status_questions: Vec<StatusQuestion>,
     pub(crate) trace: Trace,
@@ -41,6 +42,8 @@ pub struct Stage {
     pub(crate) fileless: BTreeMap<(BrokerId, LogId), TopicPartition>,
     /// One broker has been given a clock that is off by days.
     pub(crate) has_wrong_clock: bool,
+    /// A fault has hit a broker or the network.
+    pub(crate) has_seen_fault: bool,
 }
 
 /// A request of a broker to an object store.
@@ -61,6 +64,7 @@ impl Stage {
             excuses: Excuses::default(),
             network,
             bucket: None,
+            staging: None,
             status_questions: Vec::new(),
             store_requests: Vec::new(),
             trace,
@@ -69,6 +73,7 @@ impl Stage {
             is_raise_asked: false,
             fileless: BTreeMap::new(),
             has_wrong_clock: false,
+            has_seen_fault: false,
         }
     }
 

@@ -11,7 +11,7 @@ use super::{Event, Note, World};
 use crate::run::{Switch, TierSetup};
 
 /// If no broker serves, the operator asks again after this time.
-const AGAIN_MS: i64 = 100;
+pub(super) const AGAIN_MS: i64 = 100;
 
 impl World {
     /// Has the switches of a run happen.
@@ -53,7 +53,7 @@ impl World {
     }
 }
 
-fn set(topic: &str, configs: &[(&str, String)]) -> ControllerRequest {
+pub(super) fn set(topic: &str, configs: &[(&str, String)]) -> ControllerRequest {
     let changes = configs.iter().map(|(key, value)| ConfigChange {
         key: (*key).to_owned(),
         op: ConfigOp::Set,

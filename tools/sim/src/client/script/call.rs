@@ -194,7 +194,7 @@ impl Client {
             api_key: Q::API.code(),
             api_version: version,
             correlation_id: self.process.correlation_id.get(),
-            client_id: Some("sim"),
+            client_id: Some(self.terms.client_id),
         };
         let frame = encode_request(&header, request);
         frame.unwrap_or_else(|error| panic!("{} v{version}: {error}", Q::API.name()))
