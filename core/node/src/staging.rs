@@ -16,6 +16,8 @@ mod loads;
 mod object;
 mod store;
 mod sweep;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 

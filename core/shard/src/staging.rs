@@ -123,3 +123,6 @@ impl Replicas {
             .is_some_and(|it| it.is_in_other_rack(node_id))
     }
 }
+
+#[cfg(test)]
+mod tests;

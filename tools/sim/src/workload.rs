@@ -256,18 +256,17 @@ impl Casting<'_> {
 
     fn play(&mut self, part: Part, budget: u64) -> Box<dyn Actor> {
         let (terms, session_ms) = (self.terms(budget), self.session_ms());
-        self.placed(terms)
-            .play(part, async move |client| {
-                let _metadata = client.follow_metadata();
-                match part {
-                    Part::Admin => admin::run(client).await,
-                    Part::Producer(kind) => Producer::new(client, kind).run().await,
-                    Part::Consumer(group) => standalone::run(client, group).await,
-                    Part::Member(group) => application::run(client, group, session_ms).await,
-                    Part::Observer => observer::run(client, &OBSERVED).await,
-                    Part::Odd(oddity) => odd::run(client, oddity).await,
-                }
-            })
+        self.placed(terms).play(part, async move |client| {
+            let _metadata = client.follow_metadata();
+            match part {
+                Part::Admin => admin::run(client).await,
+                Part::Producer(kind) => Producer::new(client, kind).run().await,
+                Part::Consumer(group) => standalone::run(client, group).await,
+                Part::Member(group) => application::run(client, group, session_ms).await,
+                Part::Observer => observer::run(client, &OBSERVED).await,
+                Part::Odd(oddity) => odd::run(client, oddity).await,
+            }
+        })
     }
 
     /// The transactional clients. In a cluster they get more operations, since a transaction takes many.
@@ -280,9 +279,7 @@ impl Casting<'_> {
             let terms = self.terms(operations * role.weight() / total);
             // The others ask each broker by itself.
             let terms = match role {
-                TxnRole::Writer { .. } | TxnRole::Transformer { .. } => {
-                    self.placed(terms)
-                }
+                TxnRole::Writer { .. } | TxnRole::Transformer { .. } => self.placed(terms),
                 TxnRole::Operator | TxnRole::Reader | TxnRole::Auditor => terms,
             };
             role.play(terms, self.setup)

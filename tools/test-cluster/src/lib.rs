@@ -60,6 +60,21 @@ impl Cluster {
         Self::with(settings, ControllerSettings::default())
     }
 
+    /// Brokers 1, 2 and 3 are in the racks a, b and c. Each leads one partition of the staged topic "t", in that order.
+    pub fn staging() -> (Self, TopicId) {
+        let mut cluster = Self::new(&[
+            ("broker.rack", "a"),
+            ("chronik.staging.url", "s3://staging"),
+            ("inter.broker.listener.name", "INTERNAL"),
+        ]);
+        cluster.register_in(Some("a"), 1, "one.test");
+        cluster.register_in(Some("b"), 2, "two.test");
+        cluster.register_in(Some("c"), 3, "three.test");
+        let replicas: [&[i32]; 3] = [&[1, 2, 3], &[2, 3, 1], &[3, 1, 2]];
+        let topic_id = cluster.create_on("t", &replicas, &[("chronik.staging.enable", "true")]);
+        (cluster, topic_id)
+    }
+
     /// It is at the oldest level, and gives out the producer ids that Kafka gives out until that is raised.
     pub fn counting_producer_ids_from_0() -> Self {
         let of_controller = ControllerSettings {
@@ -78,7 +93,7 @@ impl Cluster {
         let settings = Arc::new(settings.iter().map(pair).collect());
         let initial_level = controller_settings(&settings).initial_level;
         let mut of_bucket = BTreeMap::clone(&settings);
-        of_bucket.retain(|key, _| key.starts_with("remote."));
+        of_bucket.retain(|key, _| key.starts_with("remote.") || key.ends_with("staging.url"));
         let config = ControllerConfig {
             node_id,
             voters: vec![node_id],
@@ -120,12 +135,16 @@ impl Cluster {
 
     /// Registers a broker, or moves it to another host.
     pub fn register(&mut self, id: u16, host: &str) {
+        self.register_in(None, id, host);
+    }
+
+    fn register_in(&mut self, rack: Option<&str>, id: u16, host: &str) {
         self.send(ControllerRequest::RegisterBroker(RegisterBroker {
             node_id: NodeId(i32::from(id)),
             cluster_id: "test-cluster".to_owned(),
             incarnation: INCARNATION,
             endpoints: endpoints(id, host),
-            rack: None,
+            rack: rack.map(str::to_owned),
             directory: None,
             stopped_epoch: None,
         }));

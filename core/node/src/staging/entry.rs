@@ -342,5 +342,6 @@ impl Open {
 
 /// The requests of an object and its copy take half of their share at most, so that the next one can gather.
 fn most_object_bytes(cx: &Context<'_>) -> u64 {
-    cx.size(MOST_OBJECT_BYTES).min(cx.memory.staging_share() / 4)
+    cx.size(MOST_OBJECT_BYTES)
+        .min(cx.memory.staging_share() / 4)
 }

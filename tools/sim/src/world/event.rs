@@ -70,7 +70,9 @@ impl fmt::Display for Event {
             Self::Raise => f.write_str("the operator asks for the raise"),
             Self::Switch(index) => write!(f, "the operator asks for switch {index}"),
             Self::Bucket => f.write_str("the bucket"),
-            Self::StagingSwitch(index) => write!(f, "the operator asks for switch {index} of staging"),
+            Self::StagingSwitch(index) => {
+                write!(f, "the operator asks for switch {index} of staging")
+            }
             Self::StagingBucket => f.write_str("the staging bucket"),
             Self::Start(broker, _) => write!(f, "broker {}: start", broker.0),
             Self::Replace(broker, _) => write!(f, "broker {}: replaced", broker.0),

@@ -22,6 +22,7 @@ mod replicated;
 mod rights;
 mod schemas;
 mod share_fetch;
+mod staging;
 mod successors;
 mod suspects;
 mod topics;

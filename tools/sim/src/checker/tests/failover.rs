@@ -141,3 +141,10 @@ fn a_forwarded_answer_is_that_of_the_brokers_in_its_tunnels() {
     let shown = [acked, ". end a-0 1", ELECTION, "c1 reads a-0 0 via=1: 0=y"];
     check(&shown, Some(Rule::Inconsistent));
 }
+
+#[test]
+fn only_an_offset_beyond_the_known_end_is_out_of_range() {
+    let acked = "p1 sends #1 a-0: x; p1 acked #1 0";
+    check(&[acked, "c1 misses a-0 2 via=1"], None);
+    check(&[acked, "c1 misses a-0 1 via=1"], Some(Rule::Reset));
+}

@@ -129,6 +129,11 @@ impl Line<'_> {
                 asked: self.asked(),
                 end: self.words[3].parse().unwrap(),
             },
+            "misses" => Fact::OutOfRange {
+                place: place(self.words[2]),
+                asked: self.asked(),
+                position: self.words[3].parse().unwrap(),
+            },
             "drops" => Fact::Deleting(topic(self.words[2])),
             "grows" => Fact::Grown {
                 topic: topic(self.words[2]),
