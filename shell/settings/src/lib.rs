@@ -123,8 +123,7 @@ fn load_from(
     let data_dir =
         data_dir(&settings, &mut failure).unwrap_or_else(|| default_data_dir(shared_host));
     let remote = Remote::of(&settings, &mut failure);
-    let attachable = remote::attachable(&settings, &mut failure);
-    let staging = remote::staging_bucket(&settings, remote.bucket.as_ref(), &mut failure);
+    let (attachable, staging) = remote.other_buckets(&settings, &mut failure);
     failure.unless_any(())?;
 
     let sizing = sizing(&settings, &remote, read_file);

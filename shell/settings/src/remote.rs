@@ -10,8 +10,6 @@ mod unread;
 use std::collections::BTreeMap;
 use std::fmt;
 
-pub(super) use self::attach::attachable;
-pub(super) use self::staging::staging_bucket;
 pub(super) use self::unread::unread_keys;
 use chronik_model::IntoBTree;
 
@@ -83,6 +81,19 @@ impl Remote {
                 warning: Some(without_bucket(&why)),
             },
         }
+    }
+
+    /// The buckets that topics may be attached to, and that of staging.
+    pub(super) fn other_buckets(
+        &self,
+        settings: &Settings,
+        failure: &mut ConfigFailure,
+    ) -> (Vec<BucketConfig>, Option<BucketConfig>) {
+        let attachable = attach::attachable(settings, failure);
+        (
+            attachable,
+            staging::staging_bucket(settings, self.bucket.as_ref(), failure),
+        )
     }
 
     /// What the bucket takes beside the budget.
