@@ -2,32 +2,48 @@
 
 #![expect(unsafe_code, reason = "the crate mimalloc does not wrap this call")]
 
+use chronik_metrics::resident_bytes;
+
 /// In this crate, and not in `main`: without LTO only the crate that declares it can inline its calls.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// mimalloc keeps free memory for a second, which under a load of large batches is a third of the process. A shorter time
-/// costs small loads a tenth of their rate in page faults. So it also goes back after so many written bytes.
-/// Each time, the buffers of the next batches need fresh pages.
-const RELEASE_EVERY_BYTES: u64 = 64 << 20;
+/// mimalloc keeps free memory for a second, which under a load of batches of 1 MB is a third of the process. A shorter time
+/// costs small loads a tenth of their rate in page faults. So the process is looked at after so many written bytes.
+const LOOK_EVERY_BYTES: u64 = 64 << 20;
+/// Free memory goes back if the process has grown by so much. Each time, the buffers of the next batches need fresh pages.
+const TOLERATED_GROWTH_BYTES: u64 = 32 << 20;
 
 // SAFETY: this is the signature in mimalloc.h. Any thread may collect at any time.
 unsafe extern "C" {
     safe fn mi_collect(force: bool);
 }
 
-/// Bytes that were written since free memory last went back to the system.
+/// Gives free memory back while batches are written.
 #[derive(Debug, Default)]
-pub(crate) struct Turnover(u64);
+pub(crate) struct Turnover {
+    /// Since the last look.
+    written_bytes: u64,
+    /// The least that the process has had since free memory last went back.
+    least_resident_bytes: u64,
+}
 
 impl Turnover {
     /// Counts so many more, and gives the system all free memory if that is due.
     pub(crate) fn add(&mut self, bytes: u64) {
-        self.0 += bytes;
-        if self.0 >= RELEASE_EVERY_BYTES {
-            self.0 = 0;
-            mi_collect(true);
+        self.written_bytes += bytes;
+        if self.written_bytes < LOOK_EVERY_BYTES {
+            return;
         }
+        self.written_bytes = 0;
+        let resident = resident_bytes();
+        self.least_resident_bytes = if resident > self.least_resident_bytes + TOLERATED_GROWTH_BYTES
+        {
+            mi_collect(true);
+            resident_bytes()
+        } else {
+            resident.min(self.least_resident_bytes)
+        };
     }
 }
 

@@ -35,6 +35,7 @@ pub use counters::{AcksLabel, JournalCounters, LoopCounters};
 pub use groups::{GroupLag, GroupOffset, GroupSample, GroupStats, Reach};
 pub use page::manual_page;
 pub use parts::PageParts;
+pub use process::resident_bytes;
 pub use raft::RaftSample;
 use scrape::Scrape;
 pub use status::{is_locked_up, vitals};

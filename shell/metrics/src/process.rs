@@ -60,6 +60,13 @@ impl ProcessSample {
     }
 }
 
+/// The memory of this process that is not swapped out or given back; 0 where the system does not tell.
+#[must_use]
+pub fn resident_bytes() -> u64 {
+    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    ProcessSample::of_stat(&stat, 0).resident_bytes
+}
+
 /// The number behind `name` at the beginning of a line.
 fn field(text: &str, name: &str) -> u64 {
     let mut lines = text.lines();
