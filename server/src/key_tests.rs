@@ -39,6 +39,7 @@ const VALUES: &[&str] = &[
     "text",
     "upsert",
     "RecordNameStrategy",
+    "a=10.0.0.0/8",
 ];
 
 #[test]

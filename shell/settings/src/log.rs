@@ -126,6 +126,7 @@ pub const LOGGERS: &[&str] = &[
     "chronik_server::rest",
     "chronik_server::search",
     "chronik_server::server",
+    "chronik_server::staging",
     "chronik_server::table",
     "chronik_server::tls",
 ];

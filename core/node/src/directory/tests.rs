@@ -237,7 +237,7 @@ fn a_checkpoint_from_before_a_failure_holds_and_one_that_fails_is_not_tried_agai
 fn lingering(deadline_ms: i64) -> Story {
     let mut story = Story::new();
     story.directory.has_peers = true;
-    assert_eq!(story.tell(stop(deadline_ms)), "Quorum");
+    assert_eq!(story.tell(stop(deadline_ms)), "Staging Quorum");
     assert_eq!(story.tell(DirectoryInput::HandedOver), "Linger-0 Linger-1");
     story
 }

@@ -48,13 +48,13 @@ fn frontend() -> Frontend {
     frontend
 }
 
-/// The tunnels that get a frame.
+/// The tunnels that get a request.
 fn sent(frontend: &mut Frontend, request: FrontendInput) -> Vec<TunnelId> {
     let tunnel = |output| {
-        let FrontendOutput::Tunnel(id, TunnelOrder::Send(_)) = output else {
+        let FrontendOutput::Tunnel(id, TunnelOrder::Send(frame)) = output else {
             return None;
         };
-        Some(id)
+        (frame[4..6] != crate::access::INTRODUCTION.to_be_bytes()).then_some(id)
     };
     step(frontend, 0, request)
         .into_iter()

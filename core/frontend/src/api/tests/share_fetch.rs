@@ -134,8 +134,11 @@ impl Bench {
             } else if let FrontendOutput::Send(_, reply) = output {
                 self.replies.push(reply.joined().unwrap());
             } else if let FrontendOutput::Tunnel(id, TunnelOrder::Send(frame)) = output {
-                let (_, body) = RequestHeader::decode(&frame.slice(4..)).unwrap();
-                self.tunnels.push((id, decode_request(&body, 2).unwrap()));
+                let frame = frame.slice(4..);
+                let (header, body) = RequestHeader::decode(&frame).unwrap();
+                if header.api_key != crate::access::INTRODUCTION {
+                    self.tunnels.push((id, decode_request(&body, 2).unwrap()));
+                }
             } else if let FrontendOutput::Close(_, reason) = output {
                 self.closed = Some(reason);
             }

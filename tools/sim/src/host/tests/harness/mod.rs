@@ -301,6 +301,7 @@ impl Sim {
             broker: own.broker.clone(),
             static_broker: Arc::clone(&own.static_broker),
             topics: own.topics.clone(),
+            staged: own.staged.clone(),
             mirror_versions: own.mirror_versions.clone(),
             voters: Arc::clone(&own.voters),
             is_current: false,
