@@ -68,6 +68,7 @@ NEEDS: dict[str, Work] = {
     "remote": tools.stores,
     "schemas": tools.schema_peers,
     "seeds": build_simulations,
+    "staging": tools.staging,
     "table": tools.table_peers,
     "upgrade": tools.released_server,
 }

@@ -113,6 +113,12 @@ def stores(shell: Shell) -> None:
         shell.run("npm", "--prefix", TARGET / "azurite", "install", "--ignore-scripts", "--silent", "azurite@3.38.0")
 
 
+def staging(shell: Shell) -> None:
+    """SeaweedFS, and the server of the last release."""
+    s3_server(shell)
+    released_server(shell)
+
+
 def kubernetes(shell: Shell) -> None:
     """Helm, and the servers of a control plane."""
     from_conda_forge(shell, "helm", "kubernetes-helm=4.2", "helm")

@@ -1,0 +1,1 @@
+"""Staging: a bucket carries the records between racks, and clients stay in theirs."""
