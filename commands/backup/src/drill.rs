@@ -12,7 +12,7 @@ use chronik_cli::transfer::cluster::{Cluster, Read};
 use chronik_cli::transfer::work::Work;
 use chronik_client::{BrokerAddress, EARLIEST, LATEST};
 use chronik_model::batch::batches;
-use chronik_model::config::TopicTiering;
+use chronik_model::config::{StagingSettings, TopicTiering};
 use serde_json::json;
 
 use crate::args::{DrillArgs, RestoreOptions};
@@ -70,7 +70,7 @@ pub(crate) fn run(
         .unset
         .iter()
         .cloned()
-        .chain([TopicTiering::KEY.to_owned()]);
+        .chain([TopicTiering::KEY, StagingSettings::TOPIC_KEY].map(str::to_owned));
     let options = RestoreOptions {
         topics: args.topics.clone(),
         skip: Some(0),

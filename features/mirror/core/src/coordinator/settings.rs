@@ -229,7 +229,13 @@ fn is_above(min_isr: &str, here: &Settings) -> bool {
 
 /// Whether a key is about the brokers of one cluster. A move must not switch syncing off, for one.
 fn is_local(key: &str) -> bool {
-    const PREFIXES: [&str; 4] = ["flush.", "local.retention.", "remote.", "min.insync."];
+    const PREFIXES: [&str; 5] = [
+        "chronik.staging.",
+        "flush.",
+        "local.retention.",
+        "remote.",
+        "min.insync.",
+    ];
     key.ends_with(".throttled.replicas") || PREFIXES.iter().any(|it| key.starts_with(it))
 }
 
