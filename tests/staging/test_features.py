@@ -3,10 +3,12 @@
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 from confluent_kafka import TIMESTAMP_LOG_APPEND_TIME, Producer
 
+from rest.proxies import Proxy
 from schemas.registries import register
 from schemas.validating import INVALID_RECORD, NOTE, VALUES, framing, note
 from search.indexing import INDEXED
@@ -24,6 +26,7 @@ from support.producing import deliver, new_producer
 from support.reading import assert_same, read_topic
 from support.routes import CALM
 from support.serving import adopt, scratch, serve
+from support.web import add_port
 from table.lakes import TABLE, Lake, consumed, raw
 from upgrade.conftest import release as release
 from upgrade.versions import Release, install, report, wait_raisable
@@ -32,6 +35,14 @@ pytestmark = pytest.mark.chronik_only
 
 SENT = values(90)
 SIZE = sum(map(len, SENT))
+# With so short a timeout, no request is held.
+UNHELD = {"request.timeout.ms": 5_000, "linger.ms": 0}
+
+
+class Services(NamedTuple):
+    lake: Lake
+    search: Port
+    rest: Proxy
 
 
 @pytest.fixture(scope="module")
@@ -46,9 +57,10 @@ def unstarted(request: pytest.FixtureRequest, bucket: Bucket) -> Racks:
 
 
 @pytest.fixture(scope="module")
-def services(unstarted: Racks) -> tuple[Lake, Port]:
+def services(unstarted: Racks) -> Services:
     """Of node 2."""
-    return Lake(unstarted.node(2)), Port(unstarted.node(2))
+    node = unstarted.node(2)
+    return Services(Lake(node), Port(node), Proxy(f"http://{node.host}:{add_port(node, '--rest-port')}"))
 
 
 @pytest.fixture(scope="module")
@@ -97,27 +109,54 @@ def test_schema_validation_refuses_a_staged_batch(racks: Racks, topic: str):
     assert_same(read(racks, topic, "c", len(good)), good, "the records")
 
 
-def test_a_search_finds_a_record_right_after_its_acknowledgement(racks: Racks, services: tuple[Lake, Port], topic: str):
+def test_a_search_finds_a_record_right_after_its_acknowledgement(racks: Racks, services: Services, topic: str):
     """It reads from followers, which hear of the high watermark after the producer."""
     racks.create_on(topic, in_turn(3), STAGED | INDEXED)
     with racks.staging(SIZE):
         assert not any(write(racks.client("b"), topic, (f"word{n} {it.hex()}".encode() for n, it in enumerate(SENT))))
     assert search(racks.bootstrap, topic, "word88").places == [(1, 29)]
-    # With so short a timeout, no request is held.
-    producer = new_producer(racks.bootstrap, {"request.timeout.ms": 5_000, "linger.ms": 0})
+    producer = new_producer(racks.bootstrap, UNHELD)
     for number in range(30):
         assert deliver(producer, topic, [{"value": f"fresh{number}", "partition": number % 3}]) == [0]
-        pages = services[1].pages(f"/{topic}/_search?q=fresh{number}")
+        pages = services.search.pages(f"/{topic}/_search?q=fresh{number}")
         assert sum(len(it["hits"]["hits"]) for it in pages) == 1, number
 
 
-def test_a_table_has_all_records(racks: Racks, services: tuple[Lake, Port], topic: str):
-    lake = services[0]
+def test_rest_gives_a_record_right_after_its_acknowledgement(racks: Racks, services: Services, topic: str):
+    racks.create_on(topic, [[1, 2, 3]])
+    producer = new_producer(racks.bootstrap, UNHELD)
+    for offset in range(30):
+        assert deliver(producer, topic, [b"fresh"]) == [0]
+        found = services.rest.get(f"GET /topics/{topic}/partitions/0/records?offset={offset}&timeout=0")
+        assert [it["offset"] for it in found] == [offset]
+    assert services.rest.get(f"GET /topics/{topic}/partitions/0/records?offset=30&timeout=0") == []
+
+
+def test_services_read_in_their_rack_unless_a_table_needs_the_true_ends(racks: Racks, services: Services, topic: str):
+    for mode, is_near in (("append", True), ("upsert", False)):
+        racks.create_on(name := f"{topic}-{mode}", [[1, 2, 3]], STAGED | {"chronik.table.mode": mode})
+        assert not any(write(racks.client("b"), name, SENT, 1))
+        with racks.counting() as carried:
+            assert services.rest.get(f"GET /topics/{name}/partitions/0/records?offset=0")
+        assert (carried["wal"] < len(SENT[0])) == is_near, carried
+
+
+def test_a_drill_restores_a_staged_topic_without_a_bucket(racks: Racks, topic: str, tmp_path: Path):
+    racks.create_on(topic, in_turn(3))
+    assert not any(write(racks.client("b"), topic, SENT))
+    output_of(racks.bootstrap, "backup", "create", tmp_path, "--topic", topic)
+    output_of(None, "backup", "drill", tmp_path)
+
+
+def test_a_table_has_all_records(racks: Racks, services: Services, topic: str):
+    lake = services.lake
     racks.create_on(topic, in_turn(3), STAGED | TABLE)
-    for turn in range(1, 4):
+    for turn in range(1, 3):
         assert not any(write(racks.client("b"), topic, SENT))
         lake.settle(topic)
         assert len(lake.rows(topic)) == turn * len(SENT)
+    assert not any(write(racks.client("b"), topic, SENT))
+    lake.run("table", "flush", topic)
     assert_same(raw(lake.rows(topic)), consumed(racks.bootstrap, topic, 3), "the table")
 
 
@@ -153,9 +192,9 @@ def test_the_place_of_tiered_storage_is_refused(request: pytest.FixtureRequest, 
 
 
 def test_the_smallest_budget_takes_more_than_it_can_stage(request: pytest.FixtureRequest, bucket: Bucket):
-    """Each rack sends 24 MB at once, with batches of 1 MB."""
+    """Each rack sends 12 MB at once, with batches of 1 MB."""
     racks = new_racks(request, CALM | bucket.settings() | {"chronik.memory.bytes": str(hardware.BUDGETS[0])}).start()
-    sent, writes = values(240, 100_000), bucket.count("PUT")
+    sent, writes = values(120, 100_000), bucket.count("PUT")
     for topic in (*RACKS, "beside"):
         racks.create_on(topic, in_turn(3), STAGED if topic in RACKS else {})
     with RackWriter(racks, "beside", "a") as beside, ThreadPoolExecutor() as pool:

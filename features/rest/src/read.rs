@@ -7,7 +7,9 @@ use base64::Engine;
 use chronik_client::calls::{
     self, FetchAnswer, FetchOptions, FetchPosition, FetchedRecords, PartitionName,
 };
-use chronik_client::{Aborted, Call as KafkaCall, ErrorClass, IfMissing, Isolation, Target};
+use chronik_client::{
+    Aborted, Call as KafkaCall, ErrorClass, IfMissing, Isolation, LATEST, Target, list_offset_as,
+};
 use chronik_http::Response;
 use chronik_model::batch::{BatchError, RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
@@ -30,6 +32,8 @@ const LONGEST_WAIT: Duration = Duration::from_secs(60);
 const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// After a Fetch that has found a partition without a leader.
 const PAUSE: Duration = Duration::from_millis(100);
+/// A follower hears of a new high watermark within about this time.
+const FOLLOWER_PAUSE: Duration = Duration::from_millis(10);
 /// Of batches in one Fetch. A first batch that is larger comes whole.
 const FETCH_BYTES: i32 = 1 << 20;
 /// An answer takes no further record once it has so much text.
@@ -109,6 +113,12 @@ pub(crate) fn without_state(
         // The caller could not get past markers and aborted records by itself: an empty answer names no offset.
         let skips = !page.next.is_empty() && Instant::now() < latest;
         if page.last.is_some() || (reading.is_over(call) && !skips) {
+            let may_wait = Instant::now() < latest && !call.visit.has_gone();
+            let is_empty = page.last.is_none() && page.failure.is_none();
+            if is_empty && may_wait && reading.is_behind(call, (name, index), offset)? {
+                std::thread::sleep(FOLLOWER_PAUSE);
+                continue;
+            }
             // An empty answer would say that the partition ends here.
             let Some(code) = page.failure else {
                 return Ok(page.response(reading.format));
@@ -139,6 +149,19 @@ pub(crate) fn isolation(name: &str) -> Option<Isolation> {
 impl Reading {
     pub(crate) fn is_over(&self, call: &Call<'_>) -> bool {
         Instant::now() >= self.deadline || call.visit.has_gone()
+    }
+
+    /// Whether the leader of a staged partition has records at `offset`, of which a follower may not have heard yet.
+    fn is_behind(
+        &self,
+        call: &mut Call<'_>,
+        (name, index): (&TopicName, PartitionIndex),
+        offset: Offset,
+    ) -> Done<bool> {
+        let is_staged = call.rest.node.view().is_some_and(|view| {
+            (view.image.topic_by_name(name.as_str())).is_some_and(|it| view.is_staged(it.id))
+        });
+        Ok(is_staged && offset < list_offset_as(call.client, name, index, LATEST, self.isolation)?)
     }
 
     /// How long one Fetch may wait now.

@@ -221,7 +221,11 @@ fn reader(
     if ways.referred.remove(&partition) {
         return None;
     }
-    let reads_near = context.client.is_confined || context.client.rack.is_some();
+    // The writer of an upsert table orders the records of two partitions by their ends, which a follower hears of late.
+    let is_service = context.client.is_confined
+        && view.is_staged(partition.topic_id)
+        && !view.topic_config(partition.topic_id).table.is_upsert;
+    let reads_near = is_service || context.client.rack.is_some();
     let rack = view.broker.rack.as_deref().filter(|_| reads_near);
     if !forwards || (rack.is_some() && view.stands_in(partition)) {
         return Some(view.node_id);
