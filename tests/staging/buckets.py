@@ -4,14 +4,15 @@ import math
 import random
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property
 from http.client import HTTPConnection
 
 import pytest
 
-from backup.seaweed import KEY_ID, SECRET, serve_s3
+from backup.seaweed import KEY_ID, SECRET, Seaweed, serve_s3
 from remote.fake_s3 import Answer, FakeS3, Fault, Handler, Request, Serve, error
-from support.deadline import PATIENCE_S
+from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST
 from support.serving import enter
 from support.web import serving_http
@@ -107,7 +108,19 @@ def failing(_request: Request, _serve: Serve) -> Answer:
 
 def serve_bucket(request: pytest.FixtureRequest, host: str = HOST, is_real: bool = False) -> Bucket:
     """It ends with the fixture or the test. The real one is SeaweedFS."""
-    bucket = Bucket(host, serve_s3(request, NAME, ROOM_BYTES).port if is_real else None)
+    bucket = Bucket(host, _warm(serve_s3(request, NAME, ROOM_BYTES)).port if is_real else None)
     enter(request, serving_http(bucket))
     request.addfinalizer(bucket.has_ended.set)
     return bucket
+
+
+def _warm(server: Seaweed) -> Seaweed:
+    """For about 20 s after its start, it makes no volumes, and holds back writes that are not tiny."""
+
+    def takes_all() -> bool:
+        with ThreadPoolExecutor(4) as pool:
+            return set(pool.map(lambda it: server.put(f"{NAME}/warm-{it}", f"@{path}"), range(4))) == {"200"}
+
+    (path := server.root / "object").write_bytes(bytes(1 << 20))
+    wait_until("SeaweedFS to take large objects", PATIENCE_S, takes_all)
+    return server

@@ -240,7 +240,7 @@ def test_the_key_is_refused_beside_a_node_of_the_last_release(request, bucket: B
     old.stop()
     del old.command
     racks.start(bucket.settings()).wait_healed("t")
-    assert "feature version" in said_by(racks.bootstrap, *switch, status=1)
+    assert "needs chronik.version 4" in said_by(racks.bootstrap, *switch, status=1)
     wait_raisable(racks.bootstrap)
     report(racks.bootstrap, "--finalize")
     output_of(racks.bootstrap, "config", "set", "--broker-default", *(f"{key}={PATIENT[key]}" for key in PATIENT))

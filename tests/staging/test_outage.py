@@ -11,7 +11,7 @@ from staging.buckets import Bucket, failing, serve_bucket
 from staging.loads import Load, percentile_ms
 from staging.network import ADDRESSES, RACKS, REGION, Network
 from staging.racks import BY_ADDRESS, QUICK_RETENTION, SHORT, STAGED, Racks, in_turn, new_racks
-from support.deadline import wait_until
+from support.deadline import PATIENCE_S, wait_until
 from support.serving import in_memory
 
 pytestmark = [pytest.mark.alone, pytest.mark.root, pytest.mark.chronik_only]
@@ -52,7 +52,7 @@ def test_producers_go_on_while_the_store(
 ):
     racks.create_on(fault, in_turn(6), STAGED | SHORT)
     with Load(racks, fault, 6, BYTES_PER_S) as load:
-        began = staged_from(network, STAGED_AGAIN_S)
+        began = staged_from(network, PATIENCE_S)
         bucket.fault, failed = bucket.hanging if fault == "hangs" else failing, time.monotonic()
         time.sleep(DIRECT_S)
         writes = bucket.count("PUT")
