@@ -24,6 +24,8 @@ use offer::Offer;
 const MOST_CONNECTION_BYTES: usize = 16 << 20;
 /// What a request counts for beside its bytes.
 const REQUEST_BYTES: usize = 256;
+/// A producer that repeats its requests after a failure has fewer old ones.
+const MOST_OLD_REQUESTS: u8 = 8;
 
 /// The held requests of one connection, in their order.
 #[derive(Debug, Default)]
@@ -33,6 +35,8 @@ pub(crate) struct Held {
     first: u64,
     bytes: usize,
     is_full: bool,
+    /// The requests in a row whose records were old. `None` until one has had new ones.
+    old_in_a_row: Option<u8>,
 }
 
 #[derive(Debug)]
@@ -65,6 +69,18 @@ impl Held {
     #[inline]
     pub(crate) fn is_due(&self) -> bool {
         self.requests.front().is_some_and(|it| it.staged.is_some())
+    }
+
+    /// Takes the age of the next request's records, and returns whether its producer has more to send than it may.
+    ///
+    /// Old records alone may be those of a replay. So its window must be full, or its records must have become old. With
+    /// idempotence, librdkafka has only one batch of a partition in flight.
+    fn note_age(&mut self, is_old: bool) -> bool {
+        self.old_in_a_row = match is_old {
+            true => self.old_in_a_row.map(|it| it.saturating_add(1)),
+            false => Some(0),
+        };
+        is_old && (self.requests.len() >= 4 || self.old_in_a_row >= Some(MOST_OLD_REQUESTS))
     }
 
     fn push(&mut self, memory: &Memory, request: Request) {
@@ -126,10 +142,8 @@ impl Frontend {
         let frame = reservation.keep(Bytes::copy_from_slice(frame));
         let held = &mut connection.held;
         let number = held.first + held.requests.len() as u64;
-        let slowed_client = offer
-            .backlogged_client
-            .take()
-            .filter(|_| held.requests.len() >= 4);
+        let is_slowed = offer.waits && held.note_age(offer.backlogged_client.is_some());
+        let slowed_client = offer.backlogged_client.take().filter(|_| is_slowed);
         let batches = offer.batches(&frame);
         let request = Request {
             frame,

@@ -10,7 +10,7 @@ use crate::status::{ClusterStatus, Node, list};
 /// The name of all findings about staging.
 pub const STAGING_CHECK: &str = "staging";
 /// What lets a producer send more while each acknowledgement waits for the bucket.
-pub const MORE_IN_FLIGHT: &str = "Give Java producers batch.size=1000000, linger.ms=100, and a buffer.memory of several batches for each partition. Raise queue.buffering.max.messages in librdkafka, and MaxBufferedRecords in franz-go.";
+pub const MORE_IN_FLIGHT: &str = "Give Java producers batch.size=1000000, linger.ms=100, and a buffer.memory of several batches for each partition. In librdkafka, keep batch.size large and raise queue.buffering.max.messages. In franz-go, raise MaxBufferedRecords.";
 
 /// How staging goes on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
