@@ -11,6 +11,7 @@ use chronik_model::{ErrorCode, NodeId};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::OwnRequest;
 use chronik_protocol::own::traffic::{Field, Rows, Subject, TrafficRequest, UserTotals};
+use chronik_status::NodeState;
 use serde::Serialize;
 
 /// A node answers from memory. One that takes longer is left out.
@@ -38,9 +39,12 @@ described! {
     }
 }
 
+/// The node that is asked, and the one that gets the request.
+type Way = (NodeId, NodeId);
+
 /// What one node has said, and when.
 struct Reading<T> {
-    node: NodeId,
+    way: Way,
     at: Instant,
     rows: Vec<T>,
 }
@@ -133,9 +137,9 @@ where
     system::sleep(span);
     let mut pairs = Vec::new();
     for before in first {
-        match read::<T>(client, before.node, subject)? {
+        match read::<T>(client, before.way, subject)? {
             Some(after) => pairs.push((before, after)),
-            None => silent.push(before.node.0),
+            None => silent.push(before.way.0.0),
         }
     }
     Ok((pairs, silent))
@@ -146,8 +150,8 @@ where
     Rows<T>: Field,
 {
     let (mut readings, mut silent) = (Vec::new(), Vec::new());
-    for node in client.nodes()? {
-        match read::<T>(client, node, subject)? {
+    for way @ (node, _) in ways(client)? {
+        match read::<T>(client, way, subject)? {
             Some(reading) => readings.push(reading),
             None => silent.push(node.0),
         }
@@ -155,15 +159,31 @@ where
     Ok((readings, silent))
 }
 
+/// A forwarding listener shows only its own node, and passes requests on. The status names the others.
+fn ways(client: &mut Client) -> ClientResult<Vec<Way>> {
+    let shown = client.nodes()?;
+    let mut ways = Vec::from_iter(shown.iter().map(|it| (*it, *it)));
+    if let [only] = shown[..] {
+        let nodes = client.status()?.into_iter().flat_map(|it| it.nodes);
+        let live = nodes.filter(|it| it.epoch.is_some() && it.state != NodeState::Fenced);
+        ways.extend(
+            live.map(|it| (NodeId(it.id), only))
+                .filter(|it| it.0 != only),
+        );
+    }
+    Ok(ways)
+}
+
 /// `None` if the node does not answer.
-fn read<T>(client: &mut Client, node: NodeId, subject: Subject) -> ClientResult<Option<Reading<T>>>
+fn read<T>(client: &mut Client, way: Way, subject: Subject) -> ClientResult<Option<Reading<T>>>
 where
     Rows<T>: Field,
 {
+    let (node, receiver) = way;
     let request = TrafficRequest { node, subject }.encode();
     let body = OwnRequest::<{ ApiKey::Traffic.code() }>(request);
     let patience = PATIENCE.min(client.timeout());
-    let answer = client.call_within(Target::Broker(node), &body, patience);
+    let answer = client.call_within(Target::Broker(receiver), &body, patience);
     let told = answer.and_then(|answer| {
         let told =
             Rows::<T>::decode(&answer.0).map_err(|error| ClientError::cannot(WHAT, error))?;
@@ -171,7 +191,7 @@ where
     });
     let at = system::now();
     match told {
-        Ok(rows) => Ok(Some(Reading { node, at, rows })),
+        Ok(rows) => Ok(Some(Reading { way, at, rows })),
         Err(error @ ClientError::Unsupported { .. }) => Err(error),
         Err(error) if error.code() == Some(ErrorCode::ClusterAuthorizationFailed) => Err(error),
         Err(_) => Ok(None),
