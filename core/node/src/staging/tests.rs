@@ -288,7 +288,7 @@ fn a_replica_that_has_missed_three_loads_is_not_awaited_until_one_succeeds() {
     }
     bench.write().succeed().saw("ask 2, ask 3");
     bench.loaded(2).saw("release 1 with [2]");
-    assert_eq!(bench.health().unawaited, [NodeId(3)]);
+    assert_eq!(bench.health().unawaited, [3]);
     bench.loaded(3).saw("delete 4");
     bench.write().succeed().loaded(2).saw("ask 2, ask 3");
 }
