@@ -5,7 +5,7 @@
 
 use chronik_messages::{SessionReply, SessionRequest, ShardReply, ShareMember, Ticket};
 use chronik_model::usage::Usage;
-use chronik_share::session::{Sessions, Step};
+use chronik_share::session::{Sessions, Step, Stepped};
 
 use crate::ShardOutputs;
 
@@ -38,16 +38,31 @@ impl ShareSessions {
                 {
                     tell(fetcher, SessionReply::Stop(key.0.clone()));
                 }
-                let stepped = self.0.step(&key, connection(ticket), step, limit);
+                let has_successor = step == Step::Close && self.has_successor(&key);
+                let mut stepped = self.0.step(&key, connection(ticket), step, limit);
+                if has_successor {
+                    stepped = Ok(Stepped {
+                        has_successor,
+                        ..stepped.unwrap_or_default()
+                    });
+                }
                 tell(ticket, SessionReply::Stepped(stepped));
             }
             SessionRequest::HangUp(ticket) => {
-                for ((who, is_forwarded), fetcher) in self.0.hang_up(connection(ticket)) {
-                    tell(fetcher, SessionReply::Stop(who.clone()));
-                    tell(ticket, SessionReply::Ended(who, is_forwarded));
+                for (key, fetcher) in self.0.hang_up(connection(ticket)) {
+                    tell(fetcher, SessionReply::Stop(key.0.clone()));
+                    if !self.has_successor(&key) {
+                        tell(ticket, SessionReply::Ended(key.0, key.1));
+                    }
                 }
             }
         }
+    }
+
+    /// A member may come here itself after a follower of a staged topic has forwarded for it. The end of that older
+    /// session must not release what it holds by then.
+    fn has_successor(&self, (who, is_forwarded): &(ShareMember, bool)) -> bool {
+        *is_forwarded && self.0.fetcher(&(who.clone(), false)).is_some()
     }
 }
 
@@ -55,5 +70,65 @@ const fn connection(ticket: Ticket) -> Ticket {
     Ticket {
         request: 0,
         ..ticket
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::ticket;
+
+    /// Each connection has one session of the member. That of connection 1 is forwarded.
+    fn ticket_of(index: u32) -> Ticket {
+        let mut ticket = ticket(0);
+        ticket.connection.index = index;
+        ticket
+    }
+
+    fn step(index: u32, step: Step) -> SessionRequest {
+        SessionRequest::Step {
+            ticket: ticket_of(index),
+            who: ShareMember {
+                group: "group".into(),
+                member: "member".into(),
+            },
+            is_forwarded: index == 1,
+            step,
+            limit: 10,
+        }
+    }
+
+    /// Whether a frontend releases the member's records at this end of a session.
+    fn releases(open: &[u32], end: SessionRequest) -> bool {
+        let (mut sessions, mut out) = (ShareSessions::default(), ShardOutputs::default());
+        for index in open {
+            let opening = step(*index, Step::Open(Vec::new()));
+            sessions.request(opening, &mut ShardOutputs::default());
+        }
+        sessions.request(end, &mut out);
+        out.replies.iter().any(|reply| {
+            let ShardReply::ShareSession { reply, .. } = reply else {
+                return false;
+            };
+            match &**reply {
+                SessionReply::Stepped(it) => !it.as_ref().is_ok_and(|it| it.has_successor),
+                SessionReply::Ended(..) => true,
+                SessionReply::Stop(_) => false,
+            }
+        })
+    }
+
+    #[test]
+    fn a_member_that_has_come_from_a_follower_to_the_leader_keeps_its_records() {
+        let ends: [fn(u32) -> SessionRequest; 2] = [
+            |index| step(index, Step::Close),
+            |index| SessionRequest::HangUp(ticket_of(index)),
+        ];
+        for end in ends {
+            assert!(releases(&[1], end(1)));
+            assert!(!releases(&[1, 0], end(1)));
+            assert!(releases(&[1, 0], end(0)));
+        }
+        assert!(!releases(&[0], step(1, Step::Close)));
     }
 }

@@ -266,6 +266,7 @@ impl ShareRequests {
                 return self.pursue(cx, pending);
             }
         };
+        pending.asked.is_last &= !session.has_successor;
         if !is_open {
             return pending.acknowledge(cx);
         }

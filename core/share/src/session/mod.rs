@@ -58,6 +58,8 @@ pub struct Stepped {
     pub added: Vec<TopicPartition>,
     /// Rises by one with each fetch, so that each partition comes first in turn.
     pub turn: usize,
+    /// It is closed, but its member has another session on this node, and so keeps its records.
+    pub has_successor: bool,
 }
 
 #[derive(Debug)]
@@ -257,6 +259,7 @@ impl<C> Session<C> {
             partitions: Arc::clone(&self.partitions),
             added,
             turn: self.turn,
+            has_successor: false,
         }
     }
 }
