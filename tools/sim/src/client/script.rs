@@ -62,6 +62,11 @@ impl Terms {
         }
     }
 
+    /// Whether a broker may pass its requests on. A follower of a staged topic does so for a client with a rack.
+    pub(crate) fn may_be_forwarded(&self) -> bool {
+        self.listener.forwards() || self.client_id.contains("az=")
+    }
+
     /// The actor that runs this script. A run that is stuck prints `role`.
     pub(crate) fn play(
         mut self,

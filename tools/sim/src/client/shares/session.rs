@@ -131,7 +131,7 @@ impl Member<'_> {
             member: self.number,
             session: session.number,
             broker,
-            is_forwarded: client.terms.listener.forwards(),
+            is_forwarded: client.terms.may_be_forwarded(),
             acks: wish.acks.clone().into_iter().collect(),
             fetches: fetches.clone(),
         };
