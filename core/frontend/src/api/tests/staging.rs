@@ -193,7 +193,7 @@ fn a_stub_that_a_client_sends_is_refused_and_never_forwarded() {
     assert_eq!(forwarded(&outputs), None);
     outputs.extend(step(&mut frontend, 0, FrontendInput::Tick));
     let error = response(outputs).responses[0].partition_responses[0].error_code;
-    assert_eq!(error, ErrorCode::CorruptMessage.code());
+    assert_eq!(error, ErrorCode::NotLeaderOrFollower.code());
 }
 
 killed_by!(
