@@ -11,7 +11,7 @@ from staging.buckets import Bucket, failing, serve_bucket
 from staging.loads import Load, percentile_ms
 from staging.network import ADDRESSES, RACKS, REGION, Network
 from staging.racks import BY_ADDRESS, QUICK_RETENTION, SHORT, STAGED, Racks, in_turn, new_racks
-from support.deadline import PATIENCE_S, wait_until
+from support.deadline import wait_until
 from support.serving import in_memory
 
 pytestmark = [pytest.mark.alone, pytest.mark.root, pytest.mark.chronik_only]
@@ -35,13 +35,14 @@ def racks(request: pytest.FixtureRequest, network: Network, bucket: Bucket) -> R
     return new_racks(request, settings | bucket.settings(), network, root=in_memory(request)).start()
 
 
-def staged_from(network: Network, seconds: float) -> float:
-    """The start of the first second in which less than a fifth of the load crosses racks."""
+def staged_from(network: Network, load: Load, seconds: float) -> float:
+    """The start of the first second in which the load goes on, and less than a fifth of it crosses racks."""
 
     def look() -> float | None:
-        since, before = time.monotonic(), network.carried()
+        since, before, acked_before = time.monotonic(), network.carried(), load.acked_bytes
         time.sleep(1)
-        return since if network.carried().payload_bytes - before.payload_bytes < BYTES_PER_S / 5 else None
+        crossed, acked = network.carried().payload_bytes - before.payload_bytes, load.acked_bytes - acked_before
+        return since if acked > BYTES_PER_S / 2 and crossed < acked / 5 else None
 
     return wait_until("records to be staged", seconds, look)
 
@@ -52,14 +53,14 @@ def test_producers_go_on_while_the_store(
 ):
     racks.create_on(fault, in_turn(6), STAGED | SHORT)
     with Load(racks, fault, 6, BYTES_PER_S) as load:
-        began = staged_from(network, PATIENCE_S)
+        began = staged_from(network, load, STAGED_AGAIN_S)
         bucket.fault, failed = bucket.hanging if fault == "hangs" else failing, time.monotonic()
         time.sleep(DIRECT_S)
         writes = bucket.count("PUT")
         time.sleep(OUTAGE_S - DIRECT_S)
         probes = bucket.count("PUT") - writes
         bucket.fault, mended = sound, time.monotonic()
-        again_s = staged_from(network, 4 * STAGED_AGAIN_S) - mended
+        again_s = staged_from(network, load, 4 * STAGED_AGAIN_S) - mended
     slowest_ms = percentile_ms(load.acked, began, time.monotonic(), 1)
     direct_ms = percentile_ms(load.acked, failed + DIRECT_S, failed + DIRECT_S + 1, 0.9)
     told = f"slowest acknowledgement {slowest_ms:.0f} ms, p90 {direct_ms:.0f} ms after {DIRECT_S} s,"
