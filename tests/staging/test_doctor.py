@@ -76,11 +76,11 @@ def test_a_sound_cluster_has_no_warning_and_the_switch_names_the_producers_setti
     write(cluster.node(1), TOPIC, [LARGE] * 3, client_id="of no rack")
     watch("the count", lambda: traffic(cluster.bootstrap)[TOPIC], lambda it: it.get("unknown_rack", 0) > 3 * LARGE)
     assert "staging" not in said_by(cluster.bootstrap, "doctor")
-    switch = lambda value: (
-        command(
-            cluster.bootstrap, "config", "set", "--topic", TOPIC, f"chronik.staging.enable={value}", status=0
-        ).stderr
-    )
+
+    def switch(value: str) -> str:
+        words = ("config", "set", "--topic", TOPIC, f"chronik.staging.enable={value}")
+        return command(cluster.bootstrap, *words, status=0).stderr
+
     said = switch("true")
     assert all(it in said for it in ("300 ms", "batch.size", "queue.buffering.max.messages", "az=")), said
     for _ in range(3):

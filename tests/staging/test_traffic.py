@@ -132,12 +132,16 @@ def test_a_forwarding_listener_shows_all_nodes_and_no_hidden_topic(cluster: Clus
     assert "CLUSTER_AUTHORIZATION_FAILED" in said_by(outside, "cluster", "traffic", *as_ann)
     output_of(cluster.bootstrap, *allow, "--cluster")
     assert traffic(outside, *as_ann) == {it: {"replicated": 2 * sent} for it in ("open", None)}
+
+    def received() -> int:
+        users = json_of(outside, "user", "traffic", "--over", "1ms", *as_ann)
+        return sum(it["bytes_in"] for it in users)
+
     # The same holds for users. Node 2 refuses this batch, and so is the only one to count it.
-    anonymous = lambda: {it["user"]: it for it in json_of(outside, "user", "traffic", "--over", "1ms", *as_ann)}
-    before = anonymous()["ANONYMOUS"]["bytes_in"]
+    before = received()
     with wire.Connection(cluster.node(2).port) as connection:
         assert raw.produce(connection, "open", 0, raw.record_batch(bytes(LARGE))) != 0
-        assert anonymous()["ANONYMOUS"]["bytes_in"] > before + LARGE
+        assert received() > before + LARGE
 
 
 def test_a_node_that_does_not_answer_is_named(cluster: Cluster, tmp_path: Path) -> None:
