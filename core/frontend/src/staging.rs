@@ -8,19 +8,22 @@
 mod offer;
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_memory::{Kind, Memory};
 use chronik_messages::{ConnectionId, HeldRequest, Released};
 use chronik_model::staging::{RackBytes, Staged};
-use chronik_model::{Now, mutant};
+use chronik_model::{Mono, Now, mutant};
 
 use crate::dispatch::is_produce;
 use crate::{Frontend, FrontendOutput};
 use offer::Offer;
 
-/// A connection that has so many bytes held is not read. Its requests are not counted: librdkafka sends one for each
-/// partition every 5 ms.
+/// A connection is read while it has fewer bytes held than this and what it has handed on within [`PERIOD`]. So its requests
+/// do not time out here when the disks are slow. They are not counted: librdkafka sends one for each partition every 5 ms.
+const ALLOWANCE_BYTES: usize = 1 << 20;
+const PERIOD: Duration = Duration::from_secs(1);
 const MOST_CONNECTION_BYTES: usize = 16 << 20;
 /// What a request counts for beside its bytes.
 const REQUEST_BYTES: usize = 256;
@@ -34,6 +37,9 @@ pub(crate) struct Held {
     /// The number of the first.
     first: u64,
     bytes: usize,
+    /// What it has handed on in the period that began at `since`, and in the one before.
+    handed_on: [usize; 2],
+    since: Mono,
     is_full: bool,
     /// The requests in a row whose records were old. `None` until one has had new ones.
     old_in_a_row: Option<u8>,
@@ -83,24 +89,36 @@ impl Held {
         is_old && (self.requests.len() >= 4 || self.old_in_a_row >= Some(MOST_OLD_REQUESTS))
     }
 
-    fn push(&mut self, memory: &Memory, request: Request) {
+    fn push(&mut self, now: Mono, memory: &Memory, request: Request) {
         self.bytes += request.frame.len() + REQUEST_BYTES;
         self.requests.push_back(request);
-        self.review(memory);
+        self.review(now, memory);
     }
 
-    fn pop(&mut self, memory: &Memory) -> Option<Request> {
+    fn pop(&mut self, now: Mono, memory: &Memory) -> Option<Request> {
         let request = self.requests.pop_front()?;
         self.first += 1;
         self.bytes -= request.frame.len() + REQUEST_BYTES;
-        self.review(memory);
+        self.handed_on[0] += request.frame.len() + REQUEST_BYTES;
+        self.review(now, memory);
         Some(request)
     }
 
     /// Only a connection that has held requests stops for the node's share, so its own release lets it go on.
-    fn review(&mut self, memory: &Memory) {
+    fn review(&mut self, now: Mono, memory: &Memory) {
+        let age = now.since(self.since);
+        if age >= PERIOD {
+            let last = if age < 2 * PERIOD {
+                self.handed_on[0]
+            } else {
+                0
+            };
+            (self.handed_on, self.since) = ([0, last], now);
+        }
+        let lately = self.handed_on[0].max(self.handed_on[1]);
+        let most_bytes = MOST_CONNECTION_BYTES.min(ALLOWANCE_BYTES + lately);
         self.is_full = self.requests.back().is_some_and(|last| {
-            last.delays_close || self.bytes >= MOST_CONNECTION_BYTES || is_share_full(memory)
+            last.delays_close || self.bytes >= most_bytes || is_share_full(memory)
         });
     }
 }
@@ -151,7 +169,7 @@ impl Frontend {
             is_answered: offer.is_answered,
             delays_close: offer.delays_close,
         };
-        held.push(memory, request);
+        held.push(now.mono, memory, request);
         if offer.waits {
             out.push(FrontendOutput::Stage(HeldRequest {
                 ticket: self.connections.ticket(id, number),
@@ -193,7 +211,9 @@ impl Frontend {
         out: &mut Vec<FrontendOutput>,
     ) {
         let held = &mut self.connections.of_request(id).held;
-        let request = held.pop(&self.env.config.memory).expect("one is due");
+        let request = held
+            .pop(now.mono, &self.env.config.memory)
+            .expect("one is due");
         self.staged = StagedParts(request.staged.unwrap_or_default());
         self.serve(now, id, &request.frame, out);
         self.staged.0.clear();
@@ -203,7 +223,7 @@ impl Frontend {
     pub(crate) fn end_holds(&mut self, now: Now, id: ConnectionId, out: &mut Vec<FrontendOutput>) {
         while let Some(connection) = self.connections.get(id)
             && !connection.barrier
-            && let Some(request) = connection.held.pop(&self.env.config.memory)
+            && let Some(request) = connection.held.pop(now.mono, &self.env.config.memory)
         {
             if !request.is_answered && !mutant!(HeldDroppedAtClose) {
                 self.serve(now, id, &request.frame, out);

@@ -200,3 +200,14 @@ killed_by!(
     ClientReferenceForwarded,
     a_stub_that_a_client_sends_is_refused_and_never_forwarded
 );
+
+#[test]
+fn z1_a_connection_that_has_handed_nothing_on_holds_one_mib() {
+    let mut frontend = frontend();
+    let mut held_bytes = 0;
+    while frontend.accepts(CONNECTION) {
+        hold(&mut frontend, produce(LED, 1, batch(b'a')));
+        held_bytes += batch(b'a').len();
+    }
+    assert!((1 << 18..1 << 20).contains(&held_bytes), "{held_bytes}");
+}
