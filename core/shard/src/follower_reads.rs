@@ -60,9 +60,11 @@ impl Replicas {
             return Ok(fetched.high_watermark);
         }
         // A consumer that takes this node for the leader would reset its position, which the leader may well have.
+        // It may do so for minutes after staging was switched off.
+        let may_be_shown = is_staged || self.view().broker.staging.has_bucket;
         let has_rack = fetch.rack.as_ref().is_some_and(|it| !it.is_empty());
         let knows_leader = (part.current_leader_epoch != LeaderEpoch::NONE || has_rack)
-            && (!is_staged || mutant!(FollowerSaysOutOfRange));
+            && (!may_be_shown || mutant!(FollowerSaysOutOfRange));
         Err(if knows_leader {
             ErrorCode::OffsetOutOfRange
         } else {
