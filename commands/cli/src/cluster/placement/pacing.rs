@@ -9,8 +9,8 @@ use std::time::Duration;
 use chronik_admin::layout::{Layout, Place};
 use chronik_model::IntoBTree;
 
-/// The time for partitions that together get all records.
-const FOR_ALL: Duration = Duration::from_secs(25);
+/// The time for partitions that together get all records. Each may change its leader twice, and new logs delay others too.
+const FOR_ALL: Duration = Duration::from_secs(75);
 /// Fewer bytes per second count as so many, so that nobody waits for the sake of a few records.
 const LEAST_WRITTEN: f64 = 1e6;
 /// A step has partitions for this time.

@@ -116,6 +116,6 @@ fn a_step_takes_time_by_the_records_of_its_partitions() {
         Vec::from_iter(steps.iter().map(|it| (it.0.len(), it.1.as_secs())))
     };
     assert_eq!(steps(&[1_000; 5], 3), [(3, 0), (2, 0)]);
-    let busy = [125_000, 0, 10_000, 740_000, 125_000];
+    let busy = [45_000, 0, 10_000, 820_000, 125_000];
     assert_eq!(steps(&busy, 200), [(1, 3), (3, 5), (1, 0)]);
 }
