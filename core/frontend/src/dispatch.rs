@@ -152,8 +152,8 @@ impl Frontend {
             if (header.api_key, header.api_version) == (INTRODUCTION, 0) {
                 return take_introduction(now, &self.env, self.connections.of_request(id), &body);
             }
-            if (header.api_key, header.api_version) == (REPORT, 0) {
-                return self.take_report(now, id, &body, out);
+            if header.api_key == REPORT {
+                return self.take_report(now, id, (&body, header.api_version), out);
             }
             return self.refuse_version(id, &header, out);
         };

@@ -164,7 +164,13 @@ impl Following {
         };
         // A node that is no longer registered follows nothing, and has only the ends of its subscriptions to report.
         let follower = (view.node_id, view.broker_epoch().unwrap_or(BrokerEpoch(-1)));
-        (self.streams).report(now.mono, config, follower, window_bytes, out);
+        (self.streams).report(
+            now.mono,
+            config,
+            (follower, view.image.level()),
+            window_bytes,
+            out,
+        );
         for (&FetcherId { leader, kind }, fetcher) in &mut self.fetchers {
             fetcher.pass_time(now.mono);
             let position = |followed: &Followed| position(&replicas.store, followed);

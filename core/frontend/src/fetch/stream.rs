@@ -33,7 +33,7 @@ impl Frontend {
         &mut self,
         now: Now,
         id: ConnectionId,
-        body: &Bytes,
+        (body, version): (&Bytes, i16),
         out: &mut Vec<FrontendOutput>,
     ) -> Result<(), CloseReason> {
         let refusal = |why: &dyn std::fmt::Display| {
@@ -50,7 +50,7 @@ impl Frontend {
                 "{principal} lacks ClusterAction. If it is a node, add it to super.users"
             )));
         }
-        let report = Report::decode(body).map_err(|error| refusal(&error))?;
+        let report = Report::decode(body, version).map_err(|error| refusal(&error))?;
         let shards = (0..self.env.config.shard_count).map(ShardId);
         let connection = self.connections.of_request(id);
         connection.is_of_node = true;

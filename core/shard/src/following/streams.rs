@@ -14,9 +14,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use chronik_messages::{FetchKind, Message, PeersInput};
-use chronik_model::{BrokerEpoch, Mono, NodeId, Offset, TopicPartition, mutant};
+use chronik_model::{BrokerEpoch, Form, Level, Mono, NodeId, Offset, TopicPartition, mutant};
 use chronik_protocol::fetch::replica::{ReplicaPosition, ReplicaRecords};
-use chronik_protocol::stream::{Change, ChangeKind, Place, Report, decode_push};
+use chronik_protocol::stream::{Change, ChangeKind, Place, REPORT, Report, Version, decode_push};
 use chronik_storage::LogStore;
 use rustc_hash::FxHashMap;
 
@@ -123,10 +123,14 @@ impl Streams {
         &mut self,
         now: Mono,
         config: &ShardConfig,
-        follower: (NodeId, BrokerEpoch),
+        (follower, level): ((NodeId, BrokerEpoch), Level),
         window_bytes: usize,
         out: &mut ShardOutputs,
     ) {
+        let version = match Form::Request(REPORT, Version::Compact as i16).level() <= level {
+            true => Version::Compact,
+            false => Version::Fixed,
+        };
         for (leader, stream) in &mut self.by_leader {
             stream.next_ping.take_if(|due| *due <= now);
             let is_open = window_bytes > 0 && stream.subscriptions > 0;
@@ -149,7 +153,7 @@ impl Streams {
                 to: *leader,
                 shard: config.id,
                 is_ping,
-                frame: report.encode(),
+                frame: report.encode(version),
             }));
             report.changes.clear();
             stream.changes = report.changes;

@@ -88,10 +88,9 @@ impl Follower {
             if let Message::Peers(PeersInput::Fetch { kind, .. }) = message {
                 heard.push(Fetch(kind));
             } else if let Message::Peers(PeersInput::Report { frame, .. }) = message {
-                let (_, body) = RequestHeader::decode(&frame.slice(4..))
-                    .map(|it| ((), it.1))
-                    .unwrap();
-                let report = Report::decode(&body).unwrap();
+                let frame = frame.slice(4..);
+                let (header, body) = RequestHeader::decode(&frame).unwrap();
+                let report = Report::decode(&body, header.api_version).unwrap();
                 heard.extend(report.changes.iter().map(|it| match it.kind {
                     ChangeKind::Subscribe(_) => Subscribe,
                     ChangeKind::Durable { end, .. } => Durable(end.0),

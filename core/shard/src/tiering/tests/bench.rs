@@ -773,8 +773,8 @@ fn offset_of(answer: Option<PartitionAnswer>) -> Result<i64, ErrorCode> {
 /// A push that accepts the subscriptions of a report, without its length prefix.
 fn empty_push(report: &Bytes) -> Bytes {
     let (report, mut push) = (report.slice(4..), PushWriter::default());
-    let (_, body) = RequestHeader::decode(&report).unwrap();
-    for change in Report::decode(&body).unwrap().changes {
+    let (header, body) = RequestHeader::decode(&report).unwrap();
+    for change in Report::decode(&body, header.api_version).unwrap().changes {
         let place = Place {
             subscription: change.subscription,
             continues: None,
