@@ -27,7 +27,8 @@ use chronik_model::{Form, Level, Mono, NodeId, Now, TimeRange, mutant};
 
 use clocks::Clocks;
 use envelope::{
-    Envelope, Kind, encode_answer, encode_hello, encode_pong, envelope, read_envelope, read_pong,
+    Envelope, Kind, Sender, encode_answer, encode_hello, encode_pong, envelope, read_envelope,
+    read_pong, short_envelope,
 };
 use greetings::Greetings;
 use purpose::{Purpose, answer, pushed};
@@ -70,6 +71,8 @@ pub struct PeersConfig {
 pub struct Peers {
     config: PeersConfig,
     links: BTreeMap<(NodeId, Purpose), Link>,
+    /// Who has last named itself on each accepted connection.
+    senders: BTreeMap<LinkId, Sender>,
     watches: BTreeMap<NodeId, Watch>,
     is_watching: bool,
     /// See [`chronik_messages::Roster::awaits_raise`].
@@ -85,6 +88,8 @@ pub struct Peers {
 struct Link {
     id: LinkId,
     is_open: bool,
+    /// An envelope on it has named this node as it is now.
+    knows_sender: bool,
     /// Frames that wait for the connection to stand, in order.
     queued: VecDeque<Bytes>,
     queued_bytes: usize,
@@ -109,6 +114,7 @@ impl Peers {
         Self {
             config,
             links: BTreeMap::new(),
+            senders: BTreeMap::new(),
             watches: BTreeMap::new(),
             is_watching: false,
             awaits_raise: false,
@@ -249,10 +255,10 @@ impl Peers {
         out: &mut Vec<PeersOutput>,
     ) {
         let id = i32::try_from(number % (1 << 31)).expect("31 bits fit");
-        let frame = envelope(&self.config, Kind::Request, (to, id), &request.encode());
+        let key = (to, Purpose::Controller);
+        let frame = self.seal(key, Kind::Request, id, &request.encode());
         // The time for which the controller may keep the request does not count either.
         let mono = now.mono.plus_ms(request.longest_wait_ms());
-        let key = (to, Purpose::Controller);
         self.request(Now { mono, ..now }, key, (number, id), frame, out);
     }
 
@@ -305,7 +311,7 @@ impl Peers {
             due.extend(watch.take_ping(now.mono).then_some(*node_id));
         }
         for to in due {
-            let ping = envelope(&self.config, Kind::Ping, (to, 0), &[]);
+            let ping = self.seal((to, Purpose::Votes), Kind::Ping, 0, &[]);
             self.request(now, (to, Purpose::Votes), (0, 0), ping, out);
         }
     }
@@ -318,19 +324,28 @@ impl Peers {
         content: &[u8],
         out: &mut Vec<PeersOutput>,
     ) {
-        let frame = envelope(&self.config, kind, (key.0, 0), content);
         // Only pings open the standing connection, so that their back-off holds.
         let link = if key.1 == Purpose::Votes {
             self.links.get_mut(&key)
         } else {
             self.link(key, out)
         };
-        let has_room = |link: &&mut Link| {
-            link.queued_bytes + frame.len() <= MAX_QUEUED_VOTES || link.queued.is_empty()
+        let has_room = |link: &mut Link| {
+            link.queued_bytes + content.len() <= MAX_QUEUED_VOTES || link.queued.is_empty()
         };
-        if let Some(link) = link.filter(has_room) {
+        if link.is_some_and(has_room) {
+            let frame = self.seal(key, kind, 0, content);
+            let link = self.links.get_mut(&key).expect("it has room");
             link.send(frame, out);
         }
+    }
+
+    /// The next frame of a connection to the quorum's listener. It has to be sent, as later ones may rely on it.
+    fn seal(&mut self, key: (NodeId, Purpose), kind: Kind, id: i32, content: &[u8]) -> Bytes {
+        let link = self.links.get_mut(&key);
+        let is_known = link.is_some_and(|it| std::mem::replace(&mut it.knows_sender, true));
+        let short = is_known.then(|| short_envelope(&self.config, kind, id, content));
+        (short.flatten()).unwrap_or_else(|| envelope(&self.config, kind, (key.0, id), content))
     }
 
     fn request(
@@ -368,6 +383,7 @@ impl Peers {
             Link {
                 id,
                 is_open: false,
+                knows_sender: false,
                 queued: VecDeque::new(),
                 queued_bytes: 0,
                 waiting: VecDeque::new(),
@@ -410,6 +426,7 @@ impl Peers {
 
     fn lost(&mut self, now: Now, id: LinkId, is_refused: bool, out: &mut Vec<PeersOutput>) {
         self.greetings.lost(id, out);
+        self.senders.remove(&id);
         for (node_id, watch) in &mut self.watches {
             let outbound = self.links.get(&(*node_id, Purpose::Votes));
             if watch.relies_on(id, outbound.map(|link| link.id)) {
@@ -461,19 +478,21 @@ impl Peers {
         frame: &Bytes,
         out: &mut Vec<PeersOutput>,
     ) -> Result<(), String> {
-        let envelope = read_envelope(frame)?;
-        if envelope.kind != Kind::Hello {
-            self.check_sender(&envelope)?;
-        }
         let Envelope {
             kind,
             correlation_id,
-            from,
-            directory,
+            sender,
             content,
-            levels,
-            ..
-        } = envelope;
+        } = read_envelope(frame)?;
+        self.senders.extend(sender.map(|it| (link, it)));
+        let sender = self
+            .senders
+            .get(&link)
+            .ok_or("its sender has not named itself")?;
+        if kind != Kind::Hello {
+            self.check_sender(sender)?;
+        }
+        let (from, directory, levels) = (sender.from, sender.directory, sender.levels);
         let ticket = PeerTicket {
             link,
             correlation_id,

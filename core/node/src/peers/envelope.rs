@@ -1,6 +1,9 @@
 //! The frames on the listener of the quorum. They have Kafka's framing and request header, with API keys of our own.
+//!
+//! Version 0 of an envelope names its sender. Version 1 is only the content, and has the sender of the last version 0 on its
+//! connection. Most frames are pings and heartbeats, which would otherwise be mostly names.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use chronik_controller::{ControllerReply, DirectoryId, Hello, Standing};
 use chronik_messages::Levels;
 use chronik_model::{Form, Level, NodeId, Offset};
@@ -33,13 +36,19 @@ pub(super) enum Kind {
 pub(super) struct Envelope {
     pub(super) kind: Kind,
     pub(super) correlation_id: i32,
+    /// `None` in version 1.
+    pub(super) sender: Option<Sender>,
+    pub(super) content: Bytes,
+}
+
+/// What a node says of itself, and whom it takes the receiver for.
+#[derive(Debug, Clone)]
+pub(super) struct Sender {
     pub(super) cluster_id: String,
     pub(super) standing: Standing,
     pub(super) from: i32,
-    /// Of the node that says it.
     pub(super) directory: DirectoryId,
     pub(super) to: i32,
-    pub(super) content: Bytes,
     pub(super) levels: Levels,
 }
 
@@ -49,15 +58,7 @@ pub(super) fn envelope(
     (to, correlation_id): (NodeId, i32),
     content: &[u8],
 ) -> Bytes {
-    let mut frame = start_frame(content.len() + 64);
-    let header = RequestHeader {
-        api_key: kind as i16,
-        api_version: 0,
-        correlation_id,
-        client_id: None,
-    };
-    Form::Envelope(header.api_key, header.api_version).assert_allowed(config.levels.in_force);
-    header.write(&mut frame);
+    let mut frame = begin(config, (kind, 0), correlation_id, content);
     let mut writer = Writer::new(&mut frame, true);
     writer.string(&config.cluster_id);
     let (generation, number) = config.standing.to_numbers();
@@ -70,6 +71,39 @@ pub(super) fn envelope(
     write_levels(&mut writer, config.levels);
     seal_frame(&mut frame, 0).expect("metadata is far below 2 GiB");
     frame.freeze()
+}
+
+/// The same for a connection on which this node has named itself, if the cluster's level allows that.
+pub(super) fn short_envelope(
+    config: &PeersConfig,
+    kind: Kind,
+    correlation_id: i32,
+    content: &[u8],
+) -> Option<Bytes> {
+    (Form::Envelope(kind as i16, 1).level() <= config.levels.in_force).then(|| {
+        let mut frame = begin(config, (kind, 1), correlation_id, content);
+        frame.extend_from_slice(content);
+        seal_frame(&mut frame, 0).expect("metadata is far below 2 GiB");
+        frame.freeze()
+    })
+}
+
+fn begin(
+    config: &PeersConfig,
+    (kind, api_version): (Kind, i16),
+    correlation_id: i32,
+    content: &[u8],
+) -> BytesMut {
+    let mut frame = start_frame(content.len() + 96);
+    let header = RequestHeader {
+        api_key: kind as i16,
+        api_version,
+        correlation_id,
+        client_id: None,
+    };
+    Form::Envelope(header.api_key, header.api_version).assert_allowed(config.levels.in_force);
+    header.write(&mut frame);
+    frame
 }
 
 pub(super) fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
@@ -85,29 +119,41 @@ pub(super) fn read_envelope(frame: &Bytes) -> Result<Envelope, String> {
         Kind::Staging,
     ]
     .into_iter();
-    let Some(kind) = kinds.find(|kind| (*kind as i16, 0) == (api_key, version)) else {
+    let Some(kind) = kinds.find(|kind| *kind as i16 == api_key && matches!(version, 0 | 1)) else {
         return Err(format!(
             "request {api_key} version {version}, and this listener serves other nodes of the cluster only, and tools that describe the controllers"
         ));
     };
-    let read = || -> Result<Envelope, WireError> {
-        let mut reader = Reader::new(&body, true);
-        Ok(Envelope {
-            kind,
-            correlation_id: header.correlation_id,
-            cluster_id: reader.string()?.to_owned(),
-            standing: Standing::from_numbers(
-                reader.i32()?.cast_unsigned(),
-                reader.i64()?.cast_unsigned(),
-            ),
-            from: reader.i32()?,
-            directory: DirectoryId(reader.uuid()?),
-            to: reader.i32()?,
-            content: reader.bytes()?,
-            levels: read_levels(&mut reader)?,
-        })
+    let (sender, content) = match version {
+        0 => read_sender(&body)
+            .map(|(it, content)| (Some(it), content))
+            .map_err(|error| error.to_string())?,
+        _ => (None, body),
     };
-    read().map_err(|error| error.to_string())
+    Ok(Envelope {
+        kind,
+        correlation_id: header.correlation_id,
+        sender,
+        content,
+    })
+}
+
+fn read_sender(body: &Bytes) -> Result<(Sender, Bytes), WireError> {
+    let mut reader = Reader::new(body, true);
+    let mut sender = Sender {
+        cluster_id: reader.string()?.to_owned(),
+        standing: Standing::from_numbers(
+            reader.i32()?.cast_unsigned(),
+            reader.i64()?.cast_unsigned(),
+        ),
+        from: reader.i32()?,
+        directory: DirectoryId(reader.uuid()?),
+        to: reader.i32()?,
+        levels: Levels::default(),
+    };
+    let content = reader.bytes()?;
+    sender.levels = read_levels(&mut reader)?;
+    Ok((sender, content))
 }
 
 pub(super) fn encode_answer(correlation_id: i32, reply: &ControllerReply, offset: Offset) -> Bytes {

@@ -4,7 +4,7 @@ use chronik_controller::Standing;
 use chronik_messages::{LinkId, Message, QuorumInput, Roster, below_level, below_oldest};
 use chronik_model::{Mono, NodeId, Now, mutant};
 
-use super::envelope::Envelope;
+use super::envelope::Sender;
 use super::watch::Watch;
 use super::{Peers, PeersOutput};
 
@@ -38,6 +38,7 @@ impl Peers {
         self.config.levels.in_force = roster.level;
         self.awaits_raise = roster.awaits_raise;
         self.config.peers = roster.peers;
+        (self.links.values_mut()).for_each(|it| it.knows_sender = false);
         if self.is_watching {
             self.watch_all(now.mono);
         }
@@ -53,14 +54,14 @@ impl Peers {
     }
 
     /// Refuses nodes of other clusters, and those below the level (rules V4 and V7). A sender need not be on the roster: this node may not have heard of it yet.
-    pub(super) fn check_sender(&self, envelope: &Envelope) -> Result<(), String> {
-        let Envelope {
+    pub(super) fn check_sender(&self, sender: &Sender) -> Result<(), String> {
+        let Sender {
             cluster_id,
             standing,
             from,
             to,
             ..
-        } = envelope;
+        } = sender;
         let own = &self.config;
         let is_decided = own.standing != Standing::Undecided;
         if is_decided && *cluster_id != own.cluster_id {
@@ -80,13 +81,13 @@ impl Peers {
                 own.node_id.0
             ));
         }
-        if self.awaits_raise && envelope.levels.may_serve_below_oldest() {
+        if self.awaits_raise && sender.levels.may_serve_below_oldest() {
             return Err(below_oldest(&format!("node {from}")));
         }
-        if envelope.levels.known < own.levels.in_force && !mutant!(LowerLevelHeard) {
+        if sender.levels.known < own.levels.in_force && !mutant!(LowerLevelHeard) {
             return Err(below_level(
                 NodeId(*from),
-                envelope.levels.known,
+                sender.levels.known,
                 own.levels.in_force,
             ));
         }

@@ -397,3 +397,33 @@ fn the_end_of_either_standing_connection_makes_a_suspect() {
     check(Some(1), true);
     check(Some(2), false);
 }
+
+#[test]
+fn from_level_4_on_a_connection_names_its_sender_once_for_each_roster() {
+    let roster = |peers: &Peers, level| {
+        PeersInput::Roster(chronik_messages::Roster {
+            cluster_id: "c".to_owned(),
+            standing: Standing::Founding(1),
+            level,
+            awaits_raise: false,
+            peers: peers.config().peers.clone(),
+        })
+    };
+    let (mut one, mut two) = (peers(ONE, "c"), peers(TWO, "c"));
+    let (link, _) = connected(&step(&mut one, 0, ask(0)));
+    step(&mut one, 0, PeersInput::Opened(link));
+    let mut frames = Vec::new();
+    for level in [Level::OLDEST, Level::NEWEST, Level::NEWEST] {
+        let roster = roster(&one, level);
+        step(&mut one, 0, roster);
+        frames.extend([1, 2].map(|number| sent(&step(&mut one, 0, ask(number)))));
+    }
+    let is_short = frames.iter().map(|it| it.len() < frames[0].len());
+    assert!(is_short.eq([false, false, false, true, false, true]));
+    let mut hear = |link, frame: &Bytes| {
+        let frame = PeersInput::Frame(LinkId::Accepted(link), frame.clone());
+        matches!(step(&mut two, 0, frame)[..], [PeersOutput::Message(_)])
+    };
+    assert!(frames.iter().all(|it| hear(1, it)));
+    assert!(!hear(2, &frames[3]), "another connection has named nobody");
+}
