@@ -1,10 +1,11 @@
 //! What the race is run on.
 
 use std::fs::{self, File};
-use std::io::{Seek, SeekFrom, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io::Write;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::process::Command;
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::{Duration, Instant};
 
 use rustix::fs::{Advice, fadvise};
@@ -78,23 +79,52 @@ pub(crate) fn device_sync_us(folder: &Path) -> Result<f64, String> {
     quantile(measured?, 0.5).ok_or_else(|| "no write was made".to_owned())
 }
 
-fn sync_times(path: &Path) -> std::io::Result<Vec<f64>> {
-    let block = [7_u8; 4096];
-    let mut file = File::create(path)?;
+/// Does `work` beside a synchronous write of 4 KiB each [`PROBE_PAUSE`]. Returns its result, and the longest of those writes.
+pub(crate) fn beside_probe<T>(
+    folder: &Path,
+    work: impl FnOnce() -> T,
+) -> Result<(T, Duration), String> {
+    let path = folder.join("stall-probe");
+    let file = probe_file(&path).map_err(crate::at(&path))?;
+    let (working, ended) = channel::<()>();
+    let probe = move || {
+        let mut longest = Duration::ZERO;
+        while ended.recv_timeout(PROBE_PAUSE) == Err(RecvTimeoutError::Timeout) {
+            let before = Instant::now();
+            file.write_all_at(&BLOCK, 0)?;
+            longest = longest.max(before.elapsed());
+        }
+        Ok(longest)
+    };
+    let probe = std::thread::spawn(probe);
+    let result = work();
+    drop(working);
+    let longest: std::io::Result<_> = probe.join().expect("a probe does not panic");
+    Ok((result, longest.map_err(crate::at(&path))?))
+}
+
+/// A file whose blocks are on the disk, opened for synchronous writes.
+fn probe_file(path: &Path) -> std::io::Result<File> {
+    let mut options = File::options();
+    let mut file = options
+        .write(true)
+        .create(true)
+        .truncate(false)
+        .open(path)?;
     for _block in 0..PROBE_BLOCKS {
-        file.write_all(&block)?;
+        file.write_all(&BLOCK)?;
     }
     file.sync_all()?;
-    let mut file = File::options()
-        .write(true)
-        .custom_flags(libc::O_DSYNC)
-        .open(path)?;
+    options.custom_flags(libc::O_DSYNC).open(path)
+}
+
+fn sync_times(path: &Path) -> std::io::Result<Vec<f64>> {
+    let file = probe_file(path)?;
     let started = Instant::now();
     let mut times = Vec::new();
     for round in 0..PROBE_WRITES {
-        file.seek(SeekFrom::Start(round % PROBE_BLOCKS * 4096))?;
         let before = Instant::now();
-        file.write_all(&block)?;
+        file.write_all_at(&BLOCK, round % PROBE_BLOCKS * 4096)?;
         times.push(before.elapsed().as_secs_f64() * 1e6);
         if started.elapsed() > PROBE_TIME {
             break;
@@ -132,6 +162,8 @@ fn read(path: &str) -> String {
         .to_owned()
 }
 
+const BLOCK: [u8; 4096] = [7; 4096];
+const PROBE_PAUSE: Duration = Duration::from_millis(50);
 const PROBE_BLOCKS: u64 = 1_024;
 const PROBE_WRITES: u64 = 1_000;
 const PROBE_TIME: Duration = Duration::from_millis(500);

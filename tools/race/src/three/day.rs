@@ -14,6 +14,7 @@ use self::clients::{Answer, Command, Topic};
 use super::meter::Meter;
 use crate::bench::KEPT_RATE;
 use crate::cluster::Cluster;
+use crate::machine::beside_probe;
 use crate::names::{Found, Metric, Product, value};
 use crate::plan::{Kind, Life, Workload};
 use crate::process::with_compilers_first;
@@ -25,6 +26,11 @@ const SETTLE: Duration = Duration::from_secs(1);
 const WARM_UP_TURN: Duration = Duration::from_secs(4);
 /// The clients' JVM is warmed up on the first cluster, for at most so long.
 const CLIENTS_WARM_UP: Duration = Duration::from_secs(25);
+
+/// A flow during which a bare write takes so long has measured the disk. It is repeated, whichever system it is of.
+const STALL: Duration = Duration::from_millis(100);
+/// The last try counts in any case, as a server may be the cause.
+const FLOW_TRIES: u32 = 3;
 
 /// What the clients do.
 #[derive(Debug, Clone, Copy, Deserialize)]
@@ -125,13 +131,29 @@ pub(super) fn measure(
         let length = track.options.lasting();
         return with_clients(track, |it| lasting::run(it, cluster, &topic, flow, length));
     }
+    let folder = track.layout.race;
     with_clients(track, |clients| {
         let ask = |command| clients.ask(&topic, command);
         let (before, work, after) = scene.shrunk(lengths.divisor).commands(lengths.measure);
         before.into_iter().try_for_each(|it| ask(it).map(drop))?;
-        let meter = Meter::at_rest(cluster.pids())?;
-        let Answer { count, figures } = ask(work)?;
-        let cost = meter.read_at_rest()?;
+        let mut tries_left = if matches!(scene, Scene::Flow(_)) {
+            FLOW_TRIES
+        } else {
+            1
+        };
+        let (Answer { count, figures }, cost) = loop {
+            let (measured, longest_write) = beside_probe(folder, || {
+                let meter = Meter::at_rest(cluster.pids())?;
+                Ok::<_, String>((ask(work)?, meter))
+            })?;
+            let (answer, meter) = measured?;
+            let cost = meter.read_at_rest()?;
+            tries_left -= 1;
+            if longest_write < STALL || tries_left == 0 {
+                break (answer, cost);
+            }
+            eprintln!("  the disk has stalled for {longest_write:.0?}: once more");
+        };
         after.map(ask).transpose()?;
         let mut found = cost.figures(scene.cpu_metric(), count);
         found.extend(figures);
