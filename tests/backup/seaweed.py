@@ -82,12 +82,16 @@ class Seaweed:
 
 
 def serve_s3(
-    request: pytest.FixtureRequest, bucket: str, room_bytes: int = ROOM_BYTES, has_catalog: bool = False
+    request: pytest.FixtureRequest,
+    bucket: str,
+    room_bytes: int = ROOM_BYTES,
+    has_catalog: bool = False,
+    root: Path | None = None,
 ) -> Seaweed:
     """A server with this bucket, which ends with the fixture."""
     for tool in (str(PROGRAM), "curl", "openssl"):
         require_tool(tool)
-    server = Seaweed(scratch(request), room_bytes, has_catalog)
+    server = Seaweed(root or scratch(request), room_bytes, has_catalog)
     request.addfinalizer(server.kill9)
     server.start(bucket)
     return server

@@ -14,7 +14,7 @@ from backup.seaweed import KEY_ID, SECRET, Seaweed, serve_s3
 from remote.fake_s3 import Answer, FakeS3, Fault, Handler, Request, Serve, error
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import HOST
-from support.serving import enter
+from support.serving import enter, in_memory
 from support.web import serving_http
 
 NAME = "staging"
@@ -107,8 +107,8 @@ def failing(_request: Request, _serve: Serve) -> Answer:
 
 
 def serve_bucket(request: pytest.FixtureRequest, host: str = HOST, is_real: bool = False) -> Bucket:
-    """It ends with the fixture or the test. The real one is SeaweedFS."""
-    bucket = Bucket(host, _warm(serve_s3(request, NAME, ROOM_BYTES)).port if is_real else None)
+    """It ends with the fixture or the test. The real one is SeaweedFS, in memory so that only our delays count."""
+    bucket = Bucket(host, _warm(serve_s3(request, NAME, ROOM_BYTES, root=in_memory(request))).port if is_real else None)
     enter(request, serving_http(bucket))
     request.addfinalizer(bucket.has_ended.set)
     return bucket
