@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.alone, pytest.mark.root, pytest.mark.chronik_only]
 
 BYTES_PER_S = float(os.environ.get("CHRONIK_STAGING_MB", 30)) * 1e6
 PARTITIONS = 12
-WARM_S, COUNTED_S, BESIDE_S = 3, 12, 6
+WARM_S, COUNTED_S, BESIDE_S = 6, 12, 6
 # Records in a batch.
 BATCHES = {"64 KiB": 4, "1 MB": 62}
 SETTINGS = BY_ADDRESS | QUICK_RETENTION
