@@ -212,7 +212,8 @@ def test_five_nodes_stage_before_and_after_a_balance(request: pytest.FixtureRequ
     racks = new_racks(request, ROOMY | PATIENT | bucket.settings(), count=5).start()
     racks.create_on("t", in_turn(6, (1, 4, 2)))
     with RackReader(racks, "t", 6, "c") as reader:
-        with RackWriter(racks, "t", "c") as writer:
+        # Each of the three leaders gets a third, and needs enough for an object.
+        with RackWriter(racks, "t", "c", rate=1_500) as writer:
             reads = bucket.count("GET")
             wait_until("objects to be read", PATIENCE_S, lambda: bucket.count("GET") > reads)
             output_of(racks.bootstrap, "cluster", "balance")

@@ -129,7 +129,8 @@ pub enum DirectCause {
     Memory,
     /// The leader compresses them anew.
     Recompression,
-    /// The request can not wait: its timeout is short, it has `acks=0` and schemas to check, or the node stops.
+    /// The request can not wait: its timeout is short, it has `acks=0` and schemas to check, or the node stops or has
+    /// stood still.
     Urgent,
     /// The follower has fetched them, as it was behind.
     CatchUp,

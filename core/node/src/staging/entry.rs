@@ -201,6 +201,8 @@ impl Entry {
         {
             let is_small = open.bytes < cx.size(LEAST_OBJECT_BYTES).min(most_object_bytes(cx));
             let deadline = open.since + cx.view.broker.staging.timeout;
+            // The process has stood still. A write that is late from its start would count against the store.
+            let unheld = unheld.or_else(|| (deadline <= cx.now).then_some(DirectCause::Urgent));
             let mut object = Object::new(cx, self.next_id(), deadline, open.requests);
             match unheld.or_else(|| is_small.then_some(DirectCause::SmallObject)) {
                 Some(cause) => object.release(cx, cause),

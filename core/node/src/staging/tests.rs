@@ -247,6 +247,15 @@ fn z4_no_request_waits_beyond_the_timeout() {
 killed_by!(HeldWithoutTimeout, z4_no_request_waits_beyond_the_timeout);
 
 #[test]
+fn z4_after_a_pause_beyond_the_timeout_no_object_is_written() {
+    let mut bench = Bench::new();
+    bench.hold(256);
+    bench.now = bench.now.plus_ms(800);
+    bench.step(StagingInput::Tick);
+    bench.saw("release 1 with []");
+}
+
+#[test]
 fn a_node_that_stops_holds_nothing() {
     let mut bench = Bench::new();
     bench.write().hold(256).step(StagingInput::Stop);
