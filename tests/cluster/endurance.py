@@ -17,12 +17,14 @@ from support.metrics import scrape
 
 # The topic that chronik-bench takes unless it is told another.
 TOPIC = "chronik-bench"
-# A run is cut into so many stretches, each of which is a line of progress.
-STRETCHES = 24
+# A run is cut into stretches, each of which is a line of progress.
+LEAST_STRETCHES = 24
+LONGEST_STRETCH_S = 300
 # Looks at the nodes in each stretch, and no more than one a second: they are load too.
 LOOKS = 5
 MEMORY = "process_resident_memory_bytes"
 FILES = "process_open_fds"
+THREADS = "threads"
 # Every election, fencing and change of an ISR or a leader is an entry of the metadata log.
 METADATA_END = "kafka_server_raftmetrics_high_watermark"
 
@@ -35,13 +37,15 @@ class Stretch(NamedTuple):
     p99_ms: float
     memory_mb: list[float]
     files: list[float]
+    threads: list[float]
     stored_mb: list[float]
 
     def __str__(self) -> str:
         each = lambda values: "/".join(f"{value:,.0f}" for value in values)
         return (
             f"{self.records_per_s:,.0f} records/s, p50 {self.p50_ms:.2f} ms, p99 {self.p99_ms:.2f} ms, "
-            f"memory {each(self.memory_mb)} MB, {each(self.files)} open files, {each(self.stored_mb)} MB stored"
+            f"memory {each(self.memory_mb)} MB, {each(self.files)} open files, {each(self.threads)} threads, "
+            f"{each(self.stored_mb)} MB stored"
         )
 
 
@@ -61,29 +65,40 @@ def retention(partition_bytes: int) -> dict[str, str]:
 
 
 def endure(
-    cluster: Cluster, folder: Path, load: str, seconds: int, tell: Callable[[str], None]
+    cluster: Cluster,
+    folder: Path,
+    load: str,
+    seconds: int,
+    tell: Callable[[str], None],
+    disturb: Callable[[int], None] | None = None,
 ) -> tuple[list[Stretch], int]:
     """Runs a load on TOPIC, and returns its stretches and its records.
 
-    Each record must be read back once and in order. Once the load runs, the metadata must not change.
+    Each record must be read back once and in order. `disturb` is called with the number of each stretch that begins.
+    Without it, the metadata must not change once the load runs.
     """
     lines, result, log = (folder / name for name in ("seconds.csv", "result.json", "bench.log"))
     command = [bench_binary(), "-b", cluster.bootstrap, "--duration", f"{seconds}s", *load.split()]
     command += ["--validate", "--read-along", "--csv", lines, "--json", result]
-    stretches, most_looks = [], max(1, min(LOOKS, seconds // STRETCHES))
-    look_at_nodes = lambda: [scrape(node) for node in cluster.nodes]
+    count = max(LEAST_STRETCHES, seconds // LONGEST_STRETCH_S)
+    stretches, most_looks = [], max(1, min(LOOKS, seconds // count))
+    look_at_nodes = lambda: [
+        scrape(it) | {THREADS: len([*Path(f"/proc/{it.pid}/task").iterdir()])} for it in cluster.nodes
+    ]
     with log.open("w") as out, subprocess.Popen(command, stdout=out, stderr=out, preexec_fn=die_with_parent) as bench:
         try:
             wait_for_records(lines)
             began, known = time.monotonic(), 0
             placed, metadata = cluster.wait_healed(TOPIC), _metadata(look_at_nodes())
-            for number in range(STRETCHES):
+            for number in range(count):
+                if disturb:
+                    disturb(number)
                 looks = []
                 for look in range(1, most_looks + 1):
-                    time.sleep(max(0, began + (number + look / most_looks) * seconds / STRETCHES - time.monotonic()))
+                    time.sleep(max(0, began + (number + look / most_looks) * seconds / count - time.monotonic()))
                     looks.append(look_at_nodes())
                 assert bench.poll() in (None, 0), log.read_text()[-2_000:]
-                assert _metadata(looks[-1]) == metadata, "\n".join(node.tail() for node in cluster.nodes)
+                assert disturb or _metadata(looks[-1]) == metadata, "\n".join(it.tail() for it in cluster.nodes)
                 answered = [row for row in csv.DictReader(lines.read_text().splitlines()) if row["max_ms"]]
                 # A stretch may be shorter than a second.
                 stretches.append(_stretch(answered[known:] or answered[-1:], looks))
@@ -92,7 +107,7 @@ def endure(
             assert bench.wait(PATIENCE_S) == 0, log.read_text()[-2_000:]
         finally:
             bench.kill()
-    assert (cluster.wait_healed(TOPIC), _metadata(look_at_nodes())) == (placed, metadata)
+    assert disturb or (cluster.wait_healed(TOPIC), _metadata(look_at_nodes())) == (placed, metadata)
     return stretches, json.loads(result.read_text())["validation"]["read"]
 
 
@@ -110,6 +125,7 @@ def _stretch(seconds: list[dict[str, str]], looks: list[list[dict[str, float]]])
         of_client("p99_ms"),
         of_nodes(lambda node: node[MEMORY] / 1e6),
         of_nodes(lambda node: node[FILES]),
+        of_nodes(lambda node: node[THREADS]),
         of_nodes(lambda node: stored(node) / 1e6),
     )
 

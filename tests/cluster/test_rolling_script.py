@@ -5,23 +5,21 @@ The full length is 20 rounds.
 
 import os
 import statistics
-import subprocess
 from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaError, Message
 
 from cluster.restart_locks import wait_holder, wait_turn
+from cluster.rolling import TERMINATE, roll
 from support.clusters import Cluster
 from support.deadline import PATIENCE_S, wait_until
-from support.harness import REPOSITORY, server_binary
 from support.reader import Reader
 from support.writer import Writer
 
 pytestmark = pytest.mark.chronik_only
 
 ROUNDS = int(os.environ.get("CHRONIK_ROLLING_ROUNDS", "1"))
-SCRIPT = REPOSITORY / "deploy/rolling-restart"
 
 
 class TimedWriter(Writer):
@@ -34,33 +32,6 @@ class TimedWriter(Writer):
         self.latencies_ms.append(message.latency() * 1_000)
 
 
-def roll(
-    cluster: Cluster, folder: Path, command: str, wait_s: float = PATIENCE_S, program: Path | None = None
-) -> tuple[int, list[int]]:
-    """Runs the script, and starts nodes that end as a supervisor does. Returns its exit status and those nodes."""
-    for node in cluster.running():
-        (folder / f"{node.node_id}.pid").write_text(str(node.pid))
-    line = [SCRIPT, "--wait", f"{wait_s:.0f}", cluster.bootstrap, command]
-    script = subprocess.Popen(
-        line, cwd=folder, env=os.environ | {"CHRONIK_SERVER": str((program or server_binary()).resolve())}
-    )
-    restarted = []
-
-    def supervise() -> bool:
-        for node in cluster.running():
-            if node.process.poll() is not None:
-                node.wait_stopped()
-                node.spawn()
-                restarted.append(node.node_id)
-        return script.poll() is not None
-
-    try:
-        wait_until("the script", 3 * PATIENCE_S, supervise)
-    finally:
-        script.kill()
-    return script.wait(), sorted(restarted)
-
-
 def test_the_script_restarts_every_node_and_no_client_gets_an_error(cluster: Cluster, tmp_path: Path, record_property):
     cluster.start()
     cluster.create_topic("t", 6)
@@ -69,7 +40,7 @@ def test_the_script_restarts_every_node_and_no_client_gets_an_error(cluster: Clu
             reader.wait_for(1)
             writer.latencies_ms.clear()
             for _ in range(ROUNDS):
-                assert roll(cluster, tmp_path, 'kill "$(cat "$NODE.pid")"') == (0, [1, 2, 3])
+                assert roll(cluster, tmp_path, TERMINATE) == (0, [1, 2, 3])
             writer.wait_for_progress()
         reader.wait_for(len(writer.sent))
     writer.check()

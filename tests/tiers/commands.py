@@ -15,7 +15,7 @@ from pathlib import Path
 REPOSITORY = Path(__file__).resolve().parents[2]
 TARGET = REPOSITORY / "target"
 # A command that hangs ends as a failure, so that the long tier goes on.
-COMMAND_LIMIT = "3h"
+COMMAND_LIMIT_MINUTES = 180
 
 Word = str | Path
 
@@ -45,19 +45,25 @@ class Shell:
     def __init__(self, log: Path | None = None) -> None:
         self.log = log
 
-    def run(self, *words: Word, also_good: int = 0) -> None:
-        """Runs a command to its end. Raises `Failed` unless its exit status is 0 or `also_good`."""
+    def run(self, *words: Word, also_good: int = 0, more_minutes: int = 0) -> None:
+        """Runs a command to its end. Raises `Failed` unless its exit status is 0 or `also_good`.
+
+        `more_minutes` are added to its time limit.
+        """
         command = [str(word) for word in words]
         if shutil.which(command[0]) is None:
             raise Failed(f"{command[0]} is not installed; CONTRIBUTING.md lists what the tests need")
         print(f"$ {shlex.join(command)}", flush=True)
-        status = self._copy(command, self.log) if self.log else subprocess.run(command, check=False).returncode
+        if self.log:
+            status = self._copy(command, self.log, COMMAND_LIMIT_MINUTES + more_minutes)
+        else:
+            status = subprocess.run(command, check=False).returncode
         if status not in (0, also_good):
             raise Failed(f"status {status} of: {shlex.join(command)}")
 
     @staticmethod
-    def _copy(command: list[str], log: Path) -> int:
-        limited = ["timeout", "--foreground", "--kill-after=30s", COMMAND_LIMIT, *command]
+    def _copy(command: list[str], log: Path, minutes: int) -> int:
+        limited = ["timeout", "--foreground", "--kill-after=30s", f"{minutes}m", *command]
         with (
             log.open("ab", buffering=0) as file,
             subprocess.Popen(limited, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) as process,

@@ -14,7 +14,7 @@ USAGE = """\
 tests/run                           the gate: linters, unit tests, seeds, and the tests marked `gate`
        tests/run -k NAME | FILE...         these tests, on a dev build that is made first
        tests/run --long [AREA...]          all tests, or these areas, on a release build
-       tests/run --soak MINUTES [AREA...]  new seeds and chaos for so long each, and the slow areas"""
+       tests/run --soak MINUTES [AREA...]  new seeds, chaos and load for so long each, and the slow areas"""
 INTERRUPTED = 130
 
 

@@ -19,6 +19,7 @@ ROUNDS = {
     "tests/table/test_table_kills.py": "CHRONIK_TABLE_FAULTS=200",
     "tests/table/test_table_speed.py::test_after_many_commits": "CHRONIK_TABLE_COMMITS=10000",
 }
+LOAD_TEST = "tests/cluster/test_soak.py::test_groups_restarts_and_bursts_lose_nothing_and_leave_nothing"
 ARM64_TESTS = f"tests/{long.EMULATED}/test_arm64.py"
 ARM64_CRATES = ("protocol", "storage", "disk")
 # These ask what is in the page cache, with preadv2, which QEMU 7.2 lacks.
@@ -30,10 +31,11 @@ NEED_PREADV2 = (
 
 
 def areas(minutes: int) -> dict[str, long.Work]:
-    """The work of each area. All but `seeds` and `chaos` have their own length."""
+    """The work of each area. All but `seeds`, `chaos` and `load` have their own length."""
     return {
         "seeds": partial(seeds, minutes),
         "chaos": partial(chaos, minutes),
+        "load": partial(load, minutes),
         "rounds": rounds,
         "month": month,
         "mutants": mutants,
@@ -61,6 +63,14 @@ def chaos(minutes: int, shell: Shell) -> None:
     for _ in range(runs):
         options = ("--features=all", f"--minutes={minutes / runs:g}", f"--seed={int(time.time())}")
         shell.run(tools.PYTHON, "tests/chaos", "long", *options)
+
+
+def load(minutes: int, shell: Shell) -> None:
+    """Three real nodes under full load, with consumer groups, retention, rolling restarts and bursts."""
+    for prepare in (tools.venv, tools.release_programs):
+        prepare(shell)
+    test = tools.pytest("--build=release", "--no-skips", LOAD_TEST)
+    shell.run("env", f"CHRONIK_SOAK_SECONDS={minutes * 60}", *test, more_minutes=minutes)
 
 
 def rounds(shell: Shell) -> None:
