@@ -46,7 +46,7 @@ impl SegmentIndex {
     }
 
     /// Adds the place of a batch that a read came upon, of whose times nothing is known; ignored within `interval` bytes
-    /// of a known one.
+    /// behind a known one. One that is known further on does not help a read from here.
     pub fn learn(&mut self, place: Boundary, interval: u64) {
         let Boundary { position, offset } = place;
         let at = self
@@ -57,7 +57,7 @@ impl SegmentIndex {
             .and_then(|before| self.entries.get(before));
         let since = position - before.map_or(0, |entry| entry.position);
         let until = self.entries.get(at).map(|entry| entry.position - position);
-        if since < interval || until.is_some_and(|until| until < interval) {
+        if since < interval || until == Some(0) {
             return;
         }
         let entry = IndexEntry {
@@ -65,7 +65,11 @@ impl SegmentIndex {
             position,
             max_timestamp_before: i64::MIN,
         };
-        self.entries.insert(at, entry);
+        // So a reader that walks backwards leaves at most two entries in an interval.
+        match self.entries.get(at + 1) {
+            Some(further) if further.position - position < interval => self.entries[at] = entry,
+            _ => self.entries.insert(at, entry),
+        }
     }
 
     /// Memory that it takes.
@@ -265,10 +269,26 @@ mod tests {
         }
         assert_eq!(learned.floor(Offset(9), Offset(0)).position, 0);
         assert_eq!(learned.floor(Offset(16), Offset(0)).position, 150);
-        assert_eq!(learned.floor(Offset(29), Offset(0)).position, 200);
+        assert_eq!(learned.floor(Offset(29), Offset(0)).position, 290);
         assert_eq!(learned.floor(Offset(41), Offset(0)).position, 400);
         assert_eq!(learned.floor_of_time(6, Offset(0)).position, 100);
         assert_eq!(learned.floor_of_time(100, Offset(0)).position, 300);
+    }
+
+    #[test]
+    fn a_reader_that_walks_backwards_learns_each_place_and_leaves_few_entries() {
+        let mut index = SegmentIndex::default();
+        let start_of = |index: &SegmentIndex, at: u32| index.floor(Offset(at.into()), Offset(0));
+        for at in (50..1_000).rev() {
+            let place = Boundary {
+                position: at.into(),
+                offset: Offset(at.into()),
+            };
+            index.learn(place, 50);
+            assert_eq!(start_of(&index, at), place);
+        }
+        assert!((50..1_000).all(|at| u64::from(at) - start_of(&index, at).position < 50));
+        assert!(index.entries.len() <= 2 * 1_000 / 50);
     }
 
     #[test]
