@@ -149,8 +149,8 @@ pub struct DiskLap {
     pub read_bytes: u64,
     /// How often it began a segment, or synced a closed one.
     pub segment_files: u64,
-    /// What it was writing at the end.
-    pub writing_bytes: u64,
+    /// What it was writing or reading at the end.
+    pub queued_bytes: u64,
 }
 
 /// What came of the last ping.

@@ -88,7 +88,7 @@ impl Observer {
         all.segment_wait = all.segment_wait.max(lap.segment_wait);
         all.durable_bytes +=
             lap.durable_bytes + lap.read_bytes + lap.segment_files * SEGMENT_FILE_BYTES;
-        all.writing_bytes += lap.writing_bytes;
+        all.queued_bytes += lap.queued_bytes;
     }
 
     pub(super) fn set_full(&mut self, shard: ShardId, is_full: bool) {
@@ -244,12 +244,12 @@ impl Observer {
         bytes.sum::<u64>() * TICKS_PER_S as u64 / LASTING_LAPS as u64
     }
 
-    /// How long the disk needs for one large batch, in microseconds. A write that is under way may be about to end.
+    /// How long the disk needs for one large batch, in microseconds. What is under way may be about to end.
     fn batch_us(&self) -> u32 {
         let lap = self.last_lap;
         let achieved = (BATCH_BYTES * 1_000_000).checked_div(self.bytes_per_s());
         let possible = (BATCH_BYTES * u64::from(micros(lap.wait.max(lap.segment_wait))))
-            .checked_div(lap.writing_bytes);
+            .checked_div(lap.queued_bytes);
         let least = achieved.into_iter().chain(possible).min();
         let least = least.filter(|_| !mutant!(LoadTakenForSlowness));
         least.and_then(|it| it.try_into().ok()).unwrap_or(u32::MAX)

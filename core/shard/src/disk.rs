@@ -124,11 +124,9 @@ impl Shard {
             }) => {
                 let is_of_load = self.coordinate(out).take_read(now, ticket, &result);
                 if !is_of_load {
-                    self.time_read(
-                        now.mono,
-                        ticket,
-                        result.as_ref().map_or(0, |it| it.bytes.len()),
-                    );
+                    let read = result.as_ref();
+                    let bytes = read.map_or(0, |it| it.skipped_bytes + it.bytes.len() as u64);
+                    self.time_read(now.mono, ticket, bytes);
                     let replicas = &mut self.replicas;
                     self.reads.read_done(replicas, ticket, result, aborted, out);
                 }
@@ -139,7 +137,7 @@ impl Shard {
                 next_offset,
                 aborted,
             }) => {
-                self.time_read(now.mono, ticket, range.length);
+                self.time_read(now.mono, ticket, range.length as u64);
                 let (replicas, found) = (&self.replicas, (next_offset, aborted));
                 self.reads.range_found(replicas, ticket, range, found, out);
             }

@@ -45,7 +45,7 @@ impl Shard {
     }
 
     /// The disk has finished a read for a Fetch.
-    pub(super) fn time_read(&mut self, now: Mono, ticket: u64, bytes: usize) {
+    pub(super) fn time_read(&mut self, now: Mono, ticket: u64, bytes: u64) {
         self.last_read_at = now;
         if let Some(began) = self.reads.began(ticket) {
             self.stopwatch.read(now, now.since(began), bytes);

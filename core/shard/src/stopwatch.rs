@@ -77,9 +77,9 @@ impl Stopwatch {
     }
 
     /// A read for a Fetch is back. A disk that serves it has that much less time for records.
-    pub(super) fn read(&mut self, now: Mono, took: Duration, bytes: usize) {
+    pub(super) fn read(&mut self, now: Mono, took: Duration, bytes: u64) {
         if took >= COLD_READ && self.is_on {
-            self.lap.read_bytes += bytes as u64;
+            self.lap.read_bytes += bytes;
             self.due.get_or_insert(now + LAP);
         }
     }
@@ -107,7 +107,7 @@ impl Stopwatch {
         let is_busy = wait.or(of_segment).is_some() || lap.read_bytes > 0;
         self.due = is_busy.then(|| now + LAP);
         self.due?;
-        let (done, unsynced) = segments();
+        let (done, of_segments) = segments();
         let before = self.done.replace(done).unwrap_or(done);
         let timed = self.timed.map(|(_, since)| now.since(since));
         Some(HealthSign::Disk(DiskLap {
@@ -116,7 +116,7 @@ impl Stopwatch {
             durable_bytes: lap.bytes + done.synced_bytes - before.synced_bytes,
             read_bytes: lap.read_bytes,
             segment_files: done.files - before.files,
-            writing_bytes: self.sealed.iter().map(|it| it.1).sum::<u64>() + unsynced,
+            queued_bytes: self.sealed.iter().map(|it| it.1).sum::<u64>() + of_segments,
         }))
     }
 
@@ -277,6 +277,6 @@ mod tests {
             panic!("a lap tells of the disk");
         };
         let times = [lap.wait, lap.segment_wait].map(|it| it.as_millis());
-        assert_eq!((times, lap.writing_bytes), ([0, 60], 7));
+        assert_eq!((times, lap.queued_bytes), ([0, 60], 7));
     }
 }

@@ -40,6 +40,15 @@ pub struct Selection {
     pub at_least_one: bool,
 }
 
+impl Selection {
+    /// About the most that the disk has to read for it.
+    #[must_use]
+    pub fn most_bytes(&self) -> u64 {
+        let span = self.end_position.saturating_sub(self.start.position);
+        span.min(self.max_bytes as u64)
+    }
+}
+
 /// How the offsets of a segment's batches follow each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Offsets {
@@ -75,6 +84,8 @@ pub struct Selected {
     pub bytes: Bytes,
     /// Where they start in the segment.
     pub position: u64,
+    /// What was scanned before them.
+    pub skipped_bytes: u64,
     /// First offset of the first batch.
     pub base_offset: Offset,
     /// Offset behind the last batch, or `from` when there is none.
@@ -216,6 +227,7 @@ fn read_batches_once(
     Ok(Selected {
         bytes: bytes.slice(..end),
         position,
+        skipped_bytes: position - selection.start.position,
         base_offset: first.base_offset(),
         next_offset,
         is_next_too_large: false,
@@ -247,6 +259,7 @@ fn nothing(selection: &Selection) -> Selected {
     Selected {
         bytes: Bytes::new(),
         position: selection.start.position,
+        skipped_bytes: 0,
         base_offset: selection.from,
         next_offset: selection.from,
         is_next_too_large: false,

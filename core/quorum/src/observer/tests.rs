@@ -25,7 +25,7 @@ fn writes_bytes(observer: &mut Observer, ticks: u32, wait_ms: u64, bytes: [u64; 
         observer.disk_took(DiskLap {
             wait: ms(wait_ms),
             durable_bytes: bytes[0],
-            writing_bytes: bytes[1],
+            queued_bytes: bytes[1],
             ..DiskLap::default()
         });
         assert!(observer.tick(Duration::ZERO, false));

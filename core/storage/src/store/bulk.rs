@@ -46,7 +46,7 @@ impl LogStore {
         self.outbox.newest_awaited()
     }
 
-    /// What is done, and about how many bytes are on their way past the journal.
+    /// What is done, and about how many bytes are being read, or are on their way past the journal.
     #[must_use]
     pub fn segment_work(&self) -> (SegmentWork, u64) {
         let slots = self.outbox.awaited_logs().into_iter();
@@ -56,7 +56,10 @@ impl LogStore {
             let lacking = newest.map(|it| it.bytes.saturating_sub(it.synced_bytes));
             lacking.take_while(|bytes| *bytes > 0)
         });
-        (self.done, unsynced.sum())
+        (
+            self.done,
+            self.outbox.reading_bytes() + unsynced.sum::<u64>(),
+        )
     }
 
     /// Takes the next step of a commit in bulk. What comes meanwhile is for the next one, and is written already

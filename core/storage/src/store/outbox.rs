@@ -22,6 +22,8 @@ pub(super) struct Outbox {
     writing: FxHashSet<LogId>,
     /// Logs with syncs under way, and how many.
     syncing: FxHashMap<LogId, usize>,
+    /// The reads of batches under way, each with the most that it covers.
+    reading: FxHashMap<DiskToken, u64>,
     /// The writes and syncs that an acknowledgement waits for.
     awaited: BTreeSet<DiskToken>,
     /// By log: its newest other write or sync.
@@ -54,6 +56,9 @@ impl Outbox {
             } else {
                 self.unhurried.insert(log_id, token);
             }
+        }
+        if let DiskOp::Read { selection, .. } = &op {
+            self.reading.insert(token, selection.most_bytes());
         }
         self.pending.insert(token, pending);
         self.requests.push(DiskRequest {
@@ -93,6 +98,10 @@ impl Outbox {
         slots.into_btree()
     }
 
+    pub(super) fn reading_bytes(&self) -> u64 {
+        self.reading.values().sum()
+    }
+
     pub(super) fn take_hurried(&mut self) -> Vec<LogId> {
         std::mem::take(&mut self.hurried)
     }
@@ -107,6 +116,7 @@ impl Outbox {
             .pending
             .remove(&token)
             .expect("an operation completes once");
+        self.reading.remove(&token);
         if let Pending::Write { log_id, .. } = pending {
             let was_writing = self.writing.remove(&log_id);
             assert!(was_writing, "a write-back is listed until it is done");

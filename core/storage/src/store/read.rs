@@ -420,6 +420,7 @@ pub(super) fn read_completion(
     let selected = Selected {
         bytes: Bytes::from(pieces.concat()),
         position: 0,
+        skipped_bytes: 0,
         base_offset: from,
         next_offset,
         is_next_too_large: false,

@@ -53,7 +53,7 @@ impl Volume {
     pub(super) const fn enlarge(&self, lap: &mut DiskLap) {
         lap.durable_bytes *= self.scale;
         lap.read_bytes *= self.scale;
-        lap.writing_bytes *= self.scale;
+        lap.queued_bytes *= self.scale;
     }
 
     /// When a commit that begins now is done.
@@ -113,7 +113,7 @@ fn record_bytes(op: &DiskOp) -> u64 {
     if let DiskOp::Write { buffers, .. } = op {
         buffers.iter().map(|buffer| buffer.len() as u64).sum()
     } else if let DiskOp::Read { selection, .. } = op {
-        (selection.end_position - selection.start.position).min(selection.max_bytes as u64)
+        selection.most_bytes()
     } else {
         0
     }

@@ -45,6 +45,40 @@ fn j15_an_index_with_any_byte_changed_costs_a_scan_but_no_data() {
     }
 }
 
+#[test]
+fn s1_a_read_is_work_of_the_disk_while_it_is_under_way_and_with_what_it_skips() {
+    let mut story = Story::new();
+    let id = story.log(DURABLE);
+    for _ in 0..2 {
+        story.append(id, 100);
+    }
+    story.shell.store.flush_all();
+    story.drain();
+    let shell = &mut story.shell;
+    let request = ReadRequest {
+        from: Offset(1),
+        bound: Offset(2),
+        max_bytes: 3000,
+        at_least_one: true,
+        as_range: false,
+        is_urgent: false,
+    };
+    let outcome = shell.store.read(shell.slot_of(id).unwrap(), &request, 4);
+    assert!(matches!(outcome, ReadOutcome::OnDisk));
+    let (_, under_way) = shell.store.segment_work();
+    shell.work(10).unwrap();
+    let Some(Completion::Read { result, .. }) = shell.completions.pop() else {
+        panic!("the read is done");
+    };
+    let found = result.unwrap();
+    let batch_bytes = found.bytes.len() as u64;
+    assert_eq!(
+        (under_way, found.skipped_bytes),
+        (2 * batch_bytes, batch_bytes)
+    );
+    assert_eq!(shell.store.segment_work().1, 0);
+}
+
 /// Reads a log from its start to `end`, as a consumer would.
 fn read_through(shell: &mut Shell, id: u64, end: i64) {
     let slot = shell.slot_of(id).unwrap();
