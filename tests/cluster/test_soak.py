@@ -106,19 +106,21 @@ def reading(cluster: Cluster, folder: Path) -> Iterator[None]:
     starts = [TopicPartition(TOPIC, it, 0) for it in range(PARTITIONS)]
     command = [require_tool("kcat"), "-q", "-b", cluster.bootstrap, "-f", ""]
     command += ["-X", "auto.offset.reset=error", "-X", "check.crcs=true"]
+    client_of = lambda group: closing(consumer(cluster.bootstrap, group_id=group))
     with ExitStack() as stack:
         log, members = stack.enter_context((folder / "groups.log").open("w+")), []
-        clients = [stack.enter_context(closing(consumer(cluster.bootstrap, group_id=it))) for it in GROUPS]
-        for client in clients:
-            client.commit(offsets=starts, asynchronous=False)
+        for group in GROUPS:
+            with client_of(group) as client:
+                client.commit(offsets=starts, asynchronous=False)
         for group in GROUPS * MEMBERS:
             members.append(subprocess.Popen([*command, "-G", group, TOPIC], stderr=log, preexec_fn=die_with_parent))
             stack.callback(stack.enter_context(members[-1]).kill)
         yield
         ends = [end for _start, end in offsets(cluster)]
 
-        def have_read_all() -> bool:
+        def has_read_all(group: str) -> bool:
             assert all(it.poll() is None for it in members), Path(log.name).read_text()[-2_000:]
-            return all([it.offset for it in client.committed(starts, PATIENCE_S)] == ends for client in clients)
+            with client_of(group) as client:
+                return [it.offset for it in client.committed(starts, PATIENCE_S)] == ends
 
-        wait_until("the groups to commit the last offsets", PATIENCE_S, have_read_all)
+        wait_until("the groups to commit the last offsets", PATIENCE_S, lambda: all(map(has_read_all, GROUPS)))
