@@ -52,6 +52,8 @@ excuses! {
         "A record with `acks=1` may vanish with a leader that fails, until a leader has shown a high watermark behind it. A planned change counts as a failure only if the leader may hang or is cut off, if it has been waited for 3 s, or below feature version 4 unless it is a stop.",
     NewLeader "new-leader":
         "Fetch may show a lower high watermark until a new leader has heard of all followers. ListOffsets may not.",
+    FollowersStart "followers-start":
+        "A follower shows the log start that it has last heard of, so retention reaches its readers later. An answered DeleteRecords holds there too.",
     RefusedAnew "refused-anew":
         "A leader that has begun anew at the log start may refuse a repeated batch for its sequence.",
     StoredAnew "stored-anew":

@@ -167,6 +167,13 @@ impl Leaders {
         })
     }
 
+    /// Whether the broker that has answered has not led since this time, although the partition has had leaders.
+    pub(super) fn has_followed(&self, place: Place, since: Mono) -> bool {
+        let has_led = |term: &Term| Some(term.broker) == self.source && term.until >= since;
+        let terms = self.terms.get(&place).filter(|_| self.source.is_some());
+        terms.is_some_and(|terms| !terms.values().any(has_led))
+    }
+
     /// Whether the source has been the newest leader from this time until now.
     pub(super) fn has_led_since(&self, place: Place, since: Mono) -> bool {
         let newest = self.terms.get(&place).and_then(BTreeMap::last_key_value);

@@ -69,6 +69,8 @@ pub(super) struct Log {
     pub(super) deletable: i64,
     /// Up to where a deletion was acknowledged.
     pub(super) deleted: i64,
+    /// When the last one was.
+    pub(super) deleted_at: Mono,
     /// Offsets that damage to its only copy may have made unreadable.
     pub(super) damaged: Vec<Range<i64>>,
     /// Whether a start has met that damage, and left the partition offline.
@@ -88,6 +90,7 @@ impl Log {
             starts: Stairs::default(),
             deletable: 0,
             deleted: 0,
+            deleted_at: Mono(0),
             damaged: Vec::new(),
             is_offline: false,
             scanned: false,

@@ -327,8 +327,9 @@ impl Records {
             return Ok(());
         }
         self.check_start(place, self.binding(place, asked), start)?;
+        let now = self.now;
         let log = self.log(place);
-        log.deleted = log.deleted.max(start);
+        (log.deleted, log.deleted_at) = (log.deleted.max(start), now);
         Ok(())
     }
 
@@ -394,14 +395,26 @@ impl Records {
         if self.is_going(fetched.place) {
             return Ok(());
         }
-        self.check_deleted(fetched)?;
+        let has_old_start = self.has_start_of_follower(fetched);
+        if !self.excuses.grant(Excuse::FollowersStart, has_old_start) {
+            self.check_deleted(fetched)?;
+            self.check_start(fetched.place, fetched.asked, fetched.log_start)?;
+        }
         self.check_shown_end(fetched)?;
-        self.check_start(fetched.place, fetched.asked, fetched.log_start)?;
         self.check_offsets(fetched)?;
         for (offset, value) in fetched.records {
             self.see(fetched.place, *offset, *value, fetched.asked)?;
         }
         self.check_position(fetched)
+    }
+
+    /// Whether a follower shows an older log start than others have, and no deletion that was answered forbids it.
+    fn has_start_of_follower(&mut self, fetched: &Fetched<'_>) -> bool {
+        let is_of_follower = self.leaders.has_followed(fetched.place, fetched.asked);
+        let log = self.log(fetched.place);
+        is_of_follower
+            && (0..log.starts.before(fetched.asked)).contains(&fetched.log_start)
+            && (fetched.log_start >= log.deleted || fetched.asked <= log.deleted_at)
     }
 
     /// A leader that has just begun shows a lower high watermark until it has heard of all followers. It may do so to
