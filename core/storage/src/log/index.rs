@@ -66,8 +66,8 @@ impl SegmentIndex {
             max_timestamp_before: i64::MIN,
         };
         // So a reader that walks backwards leaves at most two entries in an interval.
-        match self.entries.get(at + 1) {
-            Some(further) if further.position - position < interval => self.entries[at] = entry,
+        match self.entries.get_mut(at..) {
+            Some([next, further, ..]) if further.position - position < interval => *next = entry,
             _ => self.entries.insert(at, entry),
         }
     }
