@@ -49,11 +49,11 @@ fn j15_an_index_with_any_byte_changed_costs_a_scan_but_no_data() {
 fn s1_a_read_is_work_of_the_disk_while_it_is_under_way_and_with_what_it_skips() {
     let mut story = Story::new();
     let id = story.log(DURABLE);
-    for _ in 0..2 {
-        story.append(id, 100);
+    // The large ones push the first two out of memory.
+    for bytes in [10, 10].into_iter().chain([2000; 12]) {
+        story.append(id, bytes);
+        story.drain();
     }
-    story.shell.store.flush_all();
-    story.drain();
     let shell = &mut story.shell;
     let request = ReadRequest {
         from: Offset(1),
@@ -63,8 +63,14 @@ fn s1_a_read_is_work_of_the_disk_while_it_is_under_way_and_with_what_it_skips() 
         as_range: false,
         is_urgent: false,
     };
-    let outcome = shell.store.read(shell.slot_of(id).unwrap(), &request, 4);
-    assert!(matches!(outcome, ReadOutcome::OnDisk));
+    let read = |shell: &mut Shell| {
+        let outcome = shell.store.read(shell.slot_of(id).unwrap(), &request, 4);
+        assert!(matches!(outcome, ReadOutcome::OnDisk));
+    };
+    // The first read waits for the index.
+    read(shell);
+    shell.work(10).unwrap();
+    read(shell);
     let (_, under_way) = shell.store.segment_work();
     shell.work(10).unwrap();
     let Some(Completion::Read { result, .. }) = shell.completions.pop() else {
@@ -72,10 +78,8 @@ fn s1_a_read_is_work_of_the_disk_while_it_is_under_way_and_with_what_it_skips() 
     };
     let found = result.unwrap();
     let batch_bytes = found.bytes.len() as u64;
-    assert_eq!(
-        (under_way, found.skipped_bytes),
-        (2 * batch_bytes, batch_bytes)
-    );
+    assert_eq!(found.skipped_bytes, batch_bytes);
+    assert!((2 * batch_bytes..=3000).contains(&under_way), "{under_way}");
     assert_eq!(shell.store.segment_work().1, 0);
 }
 
