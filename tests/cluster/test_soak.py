@@ -58,6 +58,8 @@ def test_groups_restarts_and_bursts_lose_nothing_and_leave_nothing(
 ):
     def disturb(stretch: int) -> None:
         if stretch % 2 == 1:
+            # This driver follows no change of leader.
+            cluster.wait_healed("burst")
             measured(tmp_path / "burst", "-b", cluster.bootstrap, "-d", f"{BURST_MS}ms", *BURST.split())
         elif stretch % PERIOD == 2:
             assert roll(cluster, tmp_path, TERMINATE) == (0, [1, 2, 3])
