@@ -65,7 +65,8 @@ def test_groups_restarts_and_bursts_lose_nothing_and_leave_nothing(
             assert roll(cluster, tmp_path, TERMINATE) == (0, [1, 2, 3])
 
     (tmp_path / "burst").mkdir()
-    cluster.start(JOURNAL | retention(KEPT_BYTES))
+    # A member that has to reconnect must still find its records.
+    cluster.start(JOURNAL | retention(max(KEPT_BYTES, 14 << 20)))
     for topic, partitions in ((TOPIC, PARTITIONS), ("burst", 3)):
         cluster.create_topic(topic, partitions)
         cluster.wait_healed(topic)
