@@ -223,7 +223,11 @@ impl RackMap {
     fn rack_of(&self, zone: &str, host: &str) -> Option<&str> {
         let of_networks = self.networks.iter().map(|it| &it.rack);
         let names = self.of_nodes.iter().chain(of_networks);
-        let is_named = |rack: &&String| zone.split(MARK).skip(1).any(|it| it.starts_with(*rack));
+        let is_named = |rack: &&String| {
+            let marked = zone.split(MARK).skip(1);
+            let mut rests = marked.filter_map(|it| it.strip_prefix(rack.as_str()));
+            rests.any(|rest| !rest.starts_with(char::is_alphanumeric))
+        };
         let by_address = || {
             let address = host.parse().ok()?;
             let network = self
@@ -258,6 +262,8 @@ mod tests {
             ("az=az10-StreamThread-1-producer", "::1", Some("az10")),
             ("az=x,automq_az=b", "::1", Some("b")),
             ("az=c", "::1", Some("c")),
+            ("az=central", "::1", None),
+            ("az=az11", "10.0.0.1", Some("c")),
             ("az=elsewhere", "10.0.15.255", Some("c")),
             ("", "10.0.16.0", None),
         ] {

@@ -37,9 +37,11 @@ impl Replicas {
     ) -> Result<Offset, ErrorCode> {
         let is_staged = (self.try_view()).is_some_and(|it| it.is_staged(part.partition.topic_id));
         let serves = match is_staged {
-            true => fetch.replica.is_none() && (has_lease || mutant!(CutOffFollowerStandsIn)),
+            true => fetch.replica.is_none(),
             false => fetch.rack.is_some(),
         };
+        // Without a lease it may have left the ISR, and missed a deletion.
+        let serves = serves && (has_lease || mutant!(CutOffFollowerStandsIn));
         let found = self.readable(part.partition).filter(|_| serves);
         let (slot, leader_epoch) = found.ok_or(ErrorCode::NotLeaderOrFollower)?;
         check_epoch(part.current_leader_epoch, leader_epoch)?;

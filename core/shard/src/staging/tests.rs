@@ -99,6 +99,25 @@ killed_by!(
 );
 
 #[test]
+fn nor_does_it_serve_a_consumer_with_a_rack_of_a_topic_that_is_not_staged() {
+    let (mut cluster, _) = Cluster::staging();
+    let partition = first_partition(cluster.create_on("plain", &[&[2, 3, 1]], &[]));
+    let mut bench = Bench::new();
+    bench.shard = empty_shard();
+    bench.step(0, ShardInput::Lease(Mono(0).plus_ms(LEASE_MS)));
+    bench.step(0, whole_view(&cluster.view));
+    let codes = [LEASE_MS - 1, LEASE_MS].map(|at_ms| {
+        let mut fetch = fetch(ticket(0), vec![part(partition, 0, LeaderEpoch::NONE)]);
+        fetch.rack = Some("a".into());
+        bench.step(
+            at_ms,
+            ShardInput::Requests(vec![ShardRequest::Fetch(fetch)]),
+        )
+    });
+    assert_eq!(codes, [[ErrorCode::None], [ErrorCode::NotLeaderOrFollower]]);
+}
+
+#[test]
 fn a_second_batch_that_another_entry_node_brings_first_is_sent_back() {
     let mut bench = Bench::new();
     let codes = [(1, 1), (2, 0), (3, 1)].map(|(request, base_sequence)| {

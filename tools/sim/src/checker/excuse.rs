@@ -53,7 +53,7 @@ excuses! {
     NewLeader "new-leader":
         "Fetch may show a lower high watermark until a new leader has heard of all followers. ListOffsets may not.",
     FollowersStart "followers-start":
-        "A follower shows the log start that it has last heard of, so retention reaches its readers later. An answered DeleteRecords holds there too.",
+        "A follower shows the log start that it has last heard of, so retention reaches its readers later. A start below an answered DeleteRecords is not excused.",
     RefusedAnew "refused-anew":
         "A leader that has begun anew at the log start may refuse a repeated batch for its sequence.",
     StoredAnew "stored-anew":
