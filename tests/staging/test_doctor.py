@@ -173,6 +173,11 @@ def test_clients_of_unknown_rack_are_named(cluster: Cluster, bucket: Path) -> No
     named(cluster, "clients of unknown rack", f"topic {TOPIC}", "az=RACK", "chronik.rack.networks")
 
 
+def test_a_network_whose_rack_has_no_node_is_named(cluster: Cluster, bucket: Path) -> None:
+    staged(cluster, bucket, {"chronik.rack.networks": "a=10.0.0.0/20,zone-b=10.0.16.0/20"})
+    assert len(named(cluster, 'the rack "zone-b", which has no node', "broker.rack")) == 1
+
+
 def test_a_producer_that_staging_slows_down_is_named(cluster: Cluster, bucket: Path) -> None:
     staged(cluster, bucket)
     for name, batch_bytes in [("large", 1_000_000), ("small", 16_384)]:

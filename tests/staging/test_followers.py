@@ -12,7 +12,7 @@ from kafka import TopicPartition as Partition
 
 from staging.buckets import Bucket, serve_bucket
 from staging.loads import RackReader, read, values, write
-from staging.racks import PATIENT, ROOMY, Racks, in_turn, new_racks
+from staging.racks import KEY, PATIENT, ROOMY, Racks, in_turn, new_racks
 from support.batches import HEADER, batch_of
 from support.commands import json_of, output_of
 from support.deadline import PATIENCE_S, wait_until
@@ -187,6 +187,40 @@ def test_acks_0_with_an_immediate_close_loses_nothing(racks: Racks, topic: str, 
             for number, value in enumerate(SENT):
                 connection.post("Produce", 9, **produce(topic, batch_of([value]).encode(), number % 3) | {"acks": 0})
     assert_same(read(racks, topic, "c", len(SENT)), SENT, "the records")
+
+
+def test_acks_0_loses_nothing_when_staging_is_switched_off(racks: Racks, topic: str):
+    racks.create_on(topic, [[1, 2, 3]])
+    with in_b(racks.node(2).port) as connection:
+        for number, value in enumerate(SENT):
+            if number == len(SENT) // 2:
+                output_of(racks.bootstrap, "config", "set", "--topic", topic, f"{KEY}=false")
+            connection.post("Produce", 9, **produce(topic, batch_of([value]).encode()) | {"acks": 0})
+        assert_same(read(racks, topic, "a", len(SENT)), SENT, "the records")
+
+
+@pytest.mark.parametrize("isolation", [0, 1])
+def test_a_partition_never_ends_before_an_acknowledged_record(racks: Racks, topic: str, isolation: int):
+    racks.create_on(topic, [[1, 2, 3]])
+    # A request with so short a timeout is not held.
+    record = produce(topic, batch_of([b"x"]).encode()) | {"timeoutMs": 5_000}
+    with in_b(racks.node(1).port) as writer, in_b(racks.node(2).port) as reader:
+        for offset in range(20):
+            assert partitions(writer.ask("Produce", 9, **record))[0]["baseOffset"] == offset
+            wanted = [{"partition": 0, "fetchOffset": offset, "partitionMaxBytes": 99}]
+            asked = {"isolationLevel": isolation, "maxBytes": 99, "topics": [{"topic": topic, "partitions": wanted}]}
+            (found,) = partitions(reader.ask("Fetch", 12, **asked))
+            assert found["records"] and found["highWatermark"] == found["lastStableOffset"] == offset + 1
+
+
+@pytest.mark.parametrize(("version", "shown"), [("2.6.1", 1), ("2.8.0", 2)])
+def test_a_librdkafka_that_needs_a_new_epoch_is_shown_the_true_leader(
+    racks: Racks, filled: str, version: str, shown: int
+):
+    with in_b(racks.node(3).port) as connection:
+        connection.ask("ApiVersions", 3, clientSoftwareName="librdkafka", clientSoftwareVersion=version)
+        (told,) = connection.ask("Metadata", topics=[{"name": filled}])["topics"]
+    assert told["partitions"][0]["leaderId"] == shown
 
 
 def produce(topic: str, records: bytes, partition: int = 0) -> dict[str, Any]:

@@ -48,6 +48,8 @@ pub(crate) struct Greeting {
     zone: String,
     /// Chronik's own commands act on true leaders.
     is_own: bool,
+    /// It would stall when the node that it is shown changes, so its rack counts as unknown.
+    needs_new_epoch: bool,
 }
 
 /// The ways that the bytes of a connection take.
@@ -94,14 +96,17 @@ impl Racks {
             .find(MARK)
             .and_then(|at| id.get(at..))
             .unwrap_or_default();
-        let is_own = request.as_ref().is_some_and(|(header, body)| {
-            header.api_key == ApiKey::ApiVersions.code()
-                && Reader::new(body, true)
-                    .string()
-                    .is_ok_and(|it| it == OWN_CLIENT)
+        let versions = (request.as_ref()).filter(|it| it.0.api_key == ApiKey::ApiVersions.code());
+        let software = versions.and_then(|(_, body)| {
+            let mut reader = Reader::new(body, true);
+            Some((reader.string().ok()?, reader.string().ok()?))
         });
-        let zone = format!("{zone:.KEPT_CHARS$}");
-        connection.greeting = Some(Greeting { zone, is_own });
+        let (name, version) = software.unwrap_or_default();
+        connection.greeting = Some(Greeting {
+            zone: format!("{zone:.KEPT_CHARS$}"),
+            is_own: name == OWN_CLIENT,
+            needs_new_epoch: needs_new_epoch(name, version),
+        });
         self.map.place(connection);
     }
 
@@ -202,6 +207,7 @@ impl RackMap {
         let rack = match (connection.is_introduced, client.is_confined) {
             (true, _) => return,
             (false, true) => Some(own),
+            (false, false) if greeting.needs_new_epoch => None,
             (false, false) => self.rack_of(&greeting.zone, &client.host),
         };
         connection.origin.client = match rack {
@@ -241,11 +247,42 @@ impl RackMap {
     }
 }
 
+/// Whether a client is built on librdkafka 2.4 to 2.6, which takes another leader only with a new leader epoch. Its
+/// wrappers name that version last.
+fn needs_new_epoch(name: &str, version: &str) -> bool {
+    let wrapped = version.rsplit_once("rdkafka-").map(|it| it.1);
+    let version = wrapped.unwrap_or(version).trim_start_matches('v');
+    (wrapped.is_some() || name == "librdkafka" || name.starts_with("confluent-kafka"))
+        && ["2.4.", "2.5.", "2.6."]
+            .iter()
+            .any(|it| version.starts_with(it))
+}
+
 #[cfg(test)]
 mod tests {
     use chronik_model::rights::AddressRange;
 
     use super::*;
+
+    #[test]
+    fn librdkafka_is_known_in_its_wrappers() {
+        for (name, version, expected) in [
+            ("librdkafka", "2.4.0", true),
+            ("librdkafka", "2.3.0", false),
+            ("librdkafka", "2.40.0", false),
+            ("confluent-kafka-go", "v2.5.3", true),
+            ("confluent-kafka-python", "2.6.1-rdkafka-2.6.1", true),
+            ("confluent-kafka-python", "2.6.1-rdkafka-2.8.0", false),
+            (
+                "karafka",
+                "v2.4.7-rdkafka-ruby-v0.17.3-librdkafka-v2.4.0",
+                true,
+            ),
+            ("apache-kafka-java", "2.6.0", false),
+        ] {
+            assert_eq!(needs_new_epoch(name, version), expected, "{name} {version}");
+        }
+    }
 
     #[test]
     fn a_client_id_names_the_longest_rack_that_fits_and_else_the_address_does() {

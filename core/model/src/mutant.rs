@@ -263,6 +263,7 @@ mod chosen {
         StagedGapNotDoubted: "the leader of a staged topic takes a first batch behind a gap",
         FollowerSaysOutOfRange: "a follower that is shown as the leader answers OFFSET_OUT_OF_RANGE",
         CutOffFollowerStandsIn: "a follower without a lease goes on in the leader's place",
+        StandInEndsEarly: "a follower that is shown as the leader ends a partition before an acknowledged record",
         LeftObjectsStay: "nobody deletes the objects that their writers have left",
         LostForwardRefused: "a forwarded batch whose leader does not answer is reported as refused",
         RefusalOrphans: "a mirror takes a topic that the source refuses to describe for deleted",

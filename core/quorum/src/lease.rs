@@ -24,9 +24,6 @@ use chronik_model::{IntoBTree, Mono, NodeId, Now, Offset, mutant};
 
 use super::Quorum;
 
-/// The lease is shorter than the session by one part in so many, for clocks that drift and replies on their way out.
-const MARGIN_PARTS: u32 = 10;
-
 /// The evidence that the controller has not fenced this broker for its silence.
 #[derive(Debug, Default)]
 pub(super) struct Lease {
@@ -108,7 +105,7 @@ impl Lease {
     }
 
     /// The end of the lease by what is known now. Without the voters that have answered, the others are no majority.
-    fn end(&self, own: NodeId, voters: &[NodeId], timeout: Duration) -> Option<Mono> {
+    fn end(&self, own: NodeId, voters: &[NodeId], length: Duration) -> Option<Mono> {
         let began = self.began?;
         let others = voters.iter().filter(|voter| **voter != own);
         let pinged = |voter| self.pings.get(voter).map_or(began, |at| began.max(*at));
@@ -116,14 +113,14 @@ impl Lease {
         pings.sort_unstable();
         // The oldest so many are the smallest majority that could decide without this node.
         let in_touch = pings.get(voters.len() / 2);
-        let end = |at: &Mono| self.heartbeat.min(*at) + length(timeout);
-        Some(in_touch.map_or(Mono::MAX, |at| end(at).min(self.stalls_at(timeout))))
+        let end = |at: &Mono| self.heartbeat.min(*at) + length;
+        Some(in_touch.map_or(Mono::MAX, |at| end(at).min(self.stalls_at(length))))
     }
 
     /// When the oldest write to the metadata log has taken too long.
-    fn stalls_at(&self, timeout: Duration) -> Mono {
+    fn stalls_at(&self, length: Duration) -> Mono {
         let oldest = self.unstored.front();
-        oldest.map_or(Mono::MAX, |(_, at)| *at + length(timeout) / 2)
+        oldest.map_or(Mono::MAX, |(_, at)| *at + length / 2)
     }
 
     /// Time passes, and the lease may end at `until` from now on. The shards have acted on the metadata up to `applied`.
@@ -169,10 +166,6 @@ impl Lease {
     }
 }
 
-fn length(session_timeout: Duration) -> Duration {
-    session_timeout.saturating_sub(session_timeout / MARGIN_PARTS)
-}
-
 impl Quorum {
     pub(super) fn take_pong(&mut self, pong: Pong) {
         let controller = self.leader();
@@ -185,12 +178,12 @@ impl Quorum {
         let Some((member, view)) = self.member.as_mut().zip(self.published.as_ref()) else {
             return;
         };
-        let (lease, timeout) = (&mut member.lease, view.broker.cluster.session_timeout);
-        let Some(until) = lease.end(self.node_id, &view.voters, timeout) else {
+        let (lease, length) = (&mut member.lease, view.broker.cluster.lease());
+        let Some(until) = lease.end(self.node_id, &view.voters, length) else {
             return;
         };
         // A lone controller has a lease without an end, and nobody else would answer its clients.
-        let is_stalled = until <= now.mono && lease.stalls_at(timeout) <= now.mono;
+        let is_stalled = until <= now.mono && lease.stalls_at(length) <= now.mono;
         let is_cut_off = until <= now.mono && view.stages() && !mutant!(CutOffFollowerStandsIn);
         if (lease.is_stalled, lease.is_cut_off) != (is_stalled, is_cut_off) {
             (lease.is_stalled, lease.is_cut_off) = (is_stalled, is_cut_off);

@@ -11,4 +11,4 @@ mod replica;
 mod tests;
 
 pub use follower::{Backlog, Member, Position};
-pub use replica::{IsrProposal, Membership, Patience, Replica};
+pub use replica::{IsrProposal, LONGEST_STANDSTILL, Membership, Patience, Replica};

@@ -11,7 +11,7 @@ const JOINING_LAG: Duration = Duration::from_millis(250);
 
 /// A follower has a broken link if it lacks records, and is not heard for this long. Producers wait for it, and most time
 /// out after 30 s.
-const LONGEST_STANDSTILL: Duration = Duration::from_secs(5);
+pub const LONGEST_STANDSTILL: Duration = Duration::from_secs(5);
 /// The only follower in sync gets this long, as the fault may be the leader's. That leader is demoted sooner (rule S7).
 const LONGEST_LONE_STANDSTILL: Duration = Duration::from_secs(10);
 /// The leader's own links work if another follower stands still for no longer than this.

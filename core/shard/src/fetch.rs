@@ -2,7 +2,7 @@
 
 use chronik_messages::{FetchPart, FetchParts, FetchedPart};
 use chronik_model::{ErrorCode, LeaderEpoch, Now, Offset, mutant};
-use chronik_replication::Position;
+use chronik_replication::{LONGEST_STANDSTILL, Position};
 use chronik_storage::LogSlot;
 
 use super::following::epoch_end;
@@ -50,7 +50,10 @@ impl Shard {
     ) -> Offset {
         let replicas = &self.replicas;
         let Some(slot) = replicas.led_slot(part.partition) else {
-            let has_lease = self.resignations.has_lease(now.mono);
+            // However long a session is, the leader goes on without a silent follower after this time.
+            let lease = replicas.try_view().map(|it| it.broker.cluster.lease());
+            let excess = lease.unwrap_or_default().saturating_sub(LONGEST_STANDSTILL);
+            let has_lease = self.resignations.has_lease(now.mono + excess);
             let bound = replicas.bound_at_follower(part, fetch, has_lease, fetched);
             fetched.error = bound.err().unwrap_or(ErrorCode::None);
             return isolated(fetch, fetched, bound);

@@ -49,6 +49,7 @@ mod tests;
 mod throttle;
 mod tiering;
 mod transactions;
+mod unconfirmed;
 mod usage;
 mod wall_clock;
 
@@ -94,6 +95,7 @@ use stopwatch::Stopwatch;
 use teams::Waiting;
 use tiering::Tiering;
 use transactions::TxnTraffic;
+use unconfirmed::Unconfirmed;
 pub use usage::{PRODUCER_RETRY_TIME, UsageCursor};
 
 /// How a shard is set up.
@@ -172,6 +174,7 @@ pub struct Shard {
     replicas: Replicas,
     metadata: MetadataLog,
     reads: Reads,
+    unconfirmed: Unconfirmed,
     lookups: Lookups,
     /// When the requests that wait for the disk are looked at next.
     disk_waits_due: Option<Mono>,
@@ -233,6 +236,7 @@ impl Shard {
             replicas,
             metadata,
             reads: Reads::default(),
+            unconfirmed: Unconfirmed::default(),
             lookups: Lookups::default(),
             disk_waits_due: None,
             last_read_at: Mono(0),
@@ -368,6 +372,7 @@ impl Shard {
             .chain(self.coordinators.starts().deadline())
             .chain(self.pushes.due)
             .chain(self.disk_waits_due)
+            .chain(self.unconfirmed.deadline())
             .chain(self.coordinators.deadline());
         if self.pulse.due.is_none() {
             // No partition has a second replica.
@@ -420,8 +425,15 @@ impl Shard {
             ShardRequest::InFlight(partition, bytes) => {
                 self.replicas.keep_in_flight(partition, bytes)
             }
-            ShardRequest::Fetch(parts) => self.fetch(now, parts, out),
-            ShardRequest::CancelFetch(ticket) => self.reads.cancel(ticket),
+            ShardRequest::Fetch(parts) => {
+                if let Some(parts) = self.unconfirmed.hold(now.mono, &self.replicas, parts) {
+                    self.fetch(now, parts, out);
+                }
+            }
+            ShardRequest::CancelFetch(ticket) => {
+                self.unconfirmed.cancel(ticket);
+                self.reads.cancel(ticket);
+            }
             ShardRequest::Report(ticket, report) => self.take_report(now, ticket, &report, out),
             ShardRequest::EndSession(frontend, connection) => {
                 self.pushes.close(frontend, connection);
@@ -488,6 +500,9 @@ impl Shard {
             for slot in advanced {
                 self.advance(now, slot, out);
             }
+        }
+        for fetch in self.unconfirmed.release(now.mono, &self.replicas) {
+            self.fetch(now, fetch, out);
         }
         if self.tiering.has_transfers() {
             self.with_tiering(now, out, Tiering::settle);

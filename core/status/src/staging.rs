@@ -1,6 +1,6 @@
 //! How staging goes on each node, and what `doctor` finds in that. No finding is a problem: records then travel directly.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -20,6 +20,8 @@ pub struct StagingHealth {
     pub url: Option<String>,
     /// The staged topics of the cluster.
     pub topics: u64,
+    /// The racks that `chronik.rack.networks` names.
+    pub client_racks: Vec<String>,
     /// The bucket has given a version to an object.
     pub keeps_versions: bool,
     /// Why the node holds no requests, until a probe succeeds.
@@ -118,11 +120,24 @@ pub(crate) fn findings(status: &ClusterStatus) -> Vec<Finding> {
     if topics == 0 {
         return Vec::new();
     }
-    let rackless = Vec::from_iter(brokers.filter(|it| it.rack.is_none()).map(|it| it.id));
+    let rackless = Vec::from_iter(
+        brokers
+            .clone()
+            .filter(|it| it.rack.is_none())
+            .map(|it| it.id),
+    );
     let mut findings = Vec::from_iter(of_nodes(&rackless).map(|nodes| {
         warning(
             format!("broker.rack is not set on {nodes}, so staging saves nothing there"),
             "Set broker.rack to the node's zone, and restart it.",
+        )
+    }));
+    let named = BTreeSet::from_iter(reports.iter().flat_map(|it| &it.1.client_racks));
+    let has_node = |rack: &String| brokers.clone().any(|it| it.rack.as_ref() == Some(rack));
+    findings.extend(named.into_iter().filter(|it| !has_node(it)).map(|rack| {
+        warning(
+            format!("chronik.rack.networks names the rack {rack:?}, which has no node, so its clients cross racks"),
+            "Spell it as the broker.rack of the nodes in that zone.",
         )
     }));
     findings.extend(of_bucket(&reports));

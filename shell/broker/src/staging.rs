@@ -78,7 +78,9 @@ impl Hub {
                 ..StagingHealth::default()
             });
         };
+        let networks = view.iter().flat_map(|it| &it.broker.rack_networks);
         Some(StagingHealth {
+            client_racks: networks.map(|it| it.rack.clone()).collect(),
             url: Some(handle.url.clone()),
             topics,
             keeps_versions: handle.objects.keeps_versions(),

@@ -64,6 +64,7 @@ impl Cluster {
     pub fn staging() -> (Self, TopicId) {
         let mut cluster = Self::new(&[
             ("broker.rack", "a"),
+            ("broker.session.timeout.ms", "5000"),
             ("chronik.staging.url", "s3://staging"),
             ("inter.broker.listener.name", "INTERNAL"),
         ]);

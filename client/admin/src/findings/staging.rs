@@ -42,7 +42,7 @@ fn of_unknown(traffic: &RackTraffic) -> Option<Finding> {
         format!(
             "clients of unknown rack have lately moved {kib} KiB of topic {topic}, and are sent to leaders in any rack"
         ),
-        "Add az=RACK to their client.id, or name their addresses in chronik.rack.networks.",
+        "Add az=RACK to their client.id, or name their addresses in chronik.rack.networks. Upgrade librdkafka 2.4 to 2.6.",
     ))
 }
 

@@ -98,6 +98,15 @@ pub struct ClusterSettings {
     pub balance_mode: BalanceMode,
 }
 
+impl ClusterSettings {
+    /// How long a lease lasts: a tenth less than a session, for clocks that drift and replies on their way out.
+    #[must_use]
+    pub fn lease(&self) -> Duration {
+        self.session_timeout
+            .saturating_sub(self.session_timeout / 10)
+    }
+}
+
 /// `chronik.balance.mode`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BalanceMode {

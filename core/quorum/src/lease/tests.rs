@@ -28,7 +28,9 @@ fn pong(lease: &mut Lease, node: i32, ms: i64) {
 
 fn end(lease: &Lease, voters: &[i32]) -> Mono {
     let voters: Vec<_> = voters.iter().copied().map(NodeId).collect();
-    lease.end(OWN, &voters, Duration::from_secs(3)).unwrap()
+    lease
+        .end(OWN, &voters, Duration::from_millis(2_700))
+        .unwrap()
 }
 
 /// Whether the controller is to be asked, and what the shards are told.

@@ -1,5 +1,8 @@
 //! A shard of node 1, which leads partition 0 of a staged topic and follows partition 1.
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use chronik_messages::{Acks, ShardInput, ShardReply, ShardRequest};
 use chronik_model::batch::ProducerState;
 use chronik_model::{
@@ -97,6 +100,18 @@ killed_by!(
     CutOffFollowerStandsIn,
     z11_a_follower_without_a_lease_sends_consumers_away
 );
+
+#[test]
+fn z11_a_long_session_lets_it_serve_no_longer() {
+    let (mut cluster, _) = Cluster::staging();
+    let broker = &mut Arc::make_mut(&mut cluster.view).broker;
+    broker.cluster.session_timeout = Duration::from_secs(20);
+    let mut bench = Bench::new();
+    bench.step(0, whole_view(&cluster.view));
+    assert_eq!(bench.fetch(LEASE_MS - 13_001, 0), [ErrorCode::None]);
+    let late = bench.fetch(LEASE_MS - 13_000, 0);
+    assert_eq!(late, [ErrorCode::NotLeaderOrFollower]);
+}
 
 #[test]
 fn nor_does_it_serve_a_consumer_with_a_rack_of_a_topic_that_is_not_staged() {

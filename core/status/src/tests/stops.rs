@@ -64,6 +64,7 @@ const CLUSTER: &[Row<World>] = &[
     (|it| remote(it).gaps.push(Gap { topic: "t".into(), partition: 0, from: 1, to: 2 }), Problem, "remote", "has a gap", "delete-records"),
 
     (|it| it.layout.nodes.entry(3).or_default().rack = None, Warning, "staging", "broker.rack is not set on node 3", "zone"),
+    (|it| staging(it, 3).client_racks = vec!["zone-a".into()], Warning, "staging", "rack \"zone-a\", which has no node", "broker.rack"),
     (|it| staging(it, 3).url = None, Warning, "staging", "url is not set on node 3", "same chronik.staging.url"),
     (|it| staging(it, 3).url = Some("/b".into()), Warning, "staging", "/a on nodes 1, 2; /b on node 3", "same chronik.staging.url"),
     (|it| staging(it, 3).keeps_versions = true, Warning, "staging", "keeps versions", "soft delete"),

@@ -38,12 +38,14 @@ pub(in crate::api) fn produce_leaders(incoming: Incoming<'_>) -> Planned {
     let mut division = Division::default();
     let mut merged = ProduceResponse::default();
     let (mut is_any_turned, mut numbers) = (false, 0..);
+    // With `acks=0` a refused batch is lost, as a held one would be when staging is switched off.
+    let forwards = incoming.forwards || (asked.acks == 0 && !context.view.is_cut_off);
     for topic in asked.topics.clone() {
         let (name, id) = label(topic.topic);
         let owner_of = owners(context, Write, topic.topic);
         let parts = topic.partitions.zip(&mut numbers).map(|(part, number)| {
             let (index, records) = (part.index.0, part.records.unwrap_or_default());
-            let mut leader = owner_of(index, &mut |it| writer(context, incoming.forwards, it));
+            let mut leader = owner_of(index, &mut |it| writer(context, forwards, it));
             // The other end of a tunnel trusts a stub.
             if Stub::begins(&records) && !mutant!(ClientReferenceForwarded) {
                 leader = Err(ErrorCode::CorruptMessage);

@@ -1,15 +1,15 @@
 //! A shard of node 1 follows one partition of node 2.
 
-use chronik_messages::ShardInput;
+use chronik_messages::{Reach, ShardInput, ShardReply, ShardRequest};
 use chronik_model::batch::{BatchBuilder, BatchSpec};
-use chronik_model::{ErrorCode, Now};
+use chronik_model::{ErrorCode, LeaderEpoch, Now, killed_by};
 use chronik_protocol::fetch::{FetchPartitionResponse, FetchPiece, FetchResponseWriter};
 use chronik_protocol::stream::PushWriter;
 use chronik_protocol::{RequestHeader, TopicRef};
 use chronik_test_cluster::Cluster;
 
 use super::*;
-use crate::testing::{committed, empty_shard, first_partition, whole_view};
+use crate::testing::{committed, empty_shard, fetch, first_partition, part, ticket, whole_view};
 
 const LEADER: NodeId = NodeId(2);
 
@@ -23,8 +23,10 @@ enum Heard {
     Ping,
     /// A report without a ping or a change says whether it grants a window.
     Window(bool),
+    /// Not the leader, but a consumer: the high watermark.
+    Served(i64),
 }
-use Heard::{Durable, Fetch, Ping, Subscribe, Unsubscribe, Window};
+use Heard::{Durable, Fetch, Ping, Served, Subscribe, Unsubscribe, Window};
 
 struct Follower {
     shard: Shard,
@@ -36,8 +38,11 @@ struct Follower {
 impl Follower {
     /// Its first Fetch is under way.
     fn asking() -> Self {
-        let mut cluster = Cluster::new(&[]);
-        let partition = first_partition(cluster.create_on("t", &[&[2, 1]], &[]));
+        Self::asking_in(Cluster::new(&[]), &[])
+    }
+
+    fn asking_in(mut cluster: Cluster, config: &[(&str, &str)]) -> Self {
+        let partition = first_partition(cluster.create_on("f", &[&[2, 1]], config));
         let mut follower = Self {
             shard: empty_shard(),
             partition,
@@ -84,6 +89,11 @@ impl Follower {
     fn step(&mut self, input: ShardInput) -> Vec<Heard> {
         let (mut out, mut heard) = (ShardOutputs::default(), Vec::new());
         self.shard.step(self.now, input, &mut out);
+        for reply in out.replies {
+            if let ShardReply::Fetched { parts, .. } = reply {
+                heard.push(Served(parts[0].high_watermark.0));
+            }
+        }
         for message in out.messages {
             if let Message::Peers(PeersInput::Fetch { kind, .. }) = message {
                 heard.push(Fetch(kind));
@@ -149,7 +159,7 @@ impl Follower {
 fn batch(offset: i64) -> Vec<u8> {
     let mut builder = BatchBuilder::new(BatchSpec {
         base_offset: Offset(offset),
-        leader_epoch: chronik_model::LeaderEpoch(0),
+        leader_epoch: LeaderEpoch(0),
         ..BatchSpec::default()
     });
     builder.append(0, None, None, &[]).unwrap();
@@ -301,3 +311,33 @@ fn t12_pings_need_an_answer_and_a_disk_that_hangs_closes_the_window() {
     follower.shard.replicas.store.set_hanging(false);
     assert_eq!(follower.tick(602), [Window(true)]);
 }
+
+#[test]
+fn z14_a_consumer_at_the_end_waits_for_the_high_watermark_of_what_is_there() {
+    let staged = [("chronik.staging.enable", "true")];
+    let (mut cluster, other) = Cluster::staging();
+    cluster.delete(other);
+    let mut follower = Follower::asking_in(cluster, &staged);
+    follower.step(ShardInput::Lease(Mono::MAX));
+    follower.answer(FetchKind::Compare, 0, &[]);
+    let partition = follower.partition;
+    let consume = |offset| {
+        let mut fetch = fetch(ticket(0), vec![part(partition, offset, LeaderEpoch::NONE)]);
+        fetch.reach = Reach::Tail;
+        ShardInput::Requests(vec![ShardRequest::Fetch(fetch)])
+    };
+    assert_eq!(follower.step(consume(0)), [Served(0)]);
+    follower.push(1, 0, 0);
+    follower.commit();
+    assert_eq!(follower.step(consume(0)), []);
+    assert!(follower.push(1, 1, 1).contains(&Served(1)));
+    assert_eq!(follower.step(consume(0)), [Served(1)]);
+    assert_eq!(follower.step(consume(1)), []);
+    assert!(!follower.tick(199).contains(&Served(1)));
+    assert!(follower.tick(200).contains(&Served(1)));
+}
+
+killed_by!(
+    StandInEndsEarly,
+    z14_a_consumer_at_the_end_waits_for_the_high_watermark_of_what_is_there
+);
