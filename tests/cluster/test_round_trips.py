@@ -9,7 +9,7 @@ from confluent_kafka import Producer
 
 from support import wire
 from support.clusters import Cluster
-from support.commands import command, output_of
+from support.commands import command, json_of, output_of
 from support.deadline import PATIENCE_S, wait_until
 from support.meter import Counts, Meter
 from support.routes import CALM
@@ -81,3 +81,18 @@ def test_backups_and_checks_of_partitions_with_open_transactions(
     assert max(trips["create"], trips["again"], trips["check"]) <= 2 * reading, figures
     assert trips["restore"] <= 2 * writing, figures
     assert ours["create"].round_trips(wire.FETCH) <= 4
+
+
+def test_many_groups_are_described_together_as_each_alone(cluster: Cluster):
+    names = [f"g{it}" for it in range(40)]
+    with Meter(*cluster.nodes) as meter:
+        at = meter.bootstrap
+        cluster.start(CALM | FEW).create_topic("t", 6)
+        begin(at, "some", 6).commit_transaction(PATIENCE_S)
+        for number, name in enumerate(names):
+            output_of(at, "group", "reset-offsets", name, "--topic", "t", "--to-offset", number % 2, "--execute")
+        with meter.counting() as counts:
+            together = json_of(at, "group", "describe", *names)
+        assert together == [it for name in names for it in json_of(at, "group", "describe", name)]
+        assert "nowhere not found" in command(at, "group", "describe", *names, "nowhere").stderr
+    assert counts.round_trips() < len(names) / 2, counts

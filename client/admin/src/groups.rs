@@ -1,5 +1,6 @@
 //! Consumer groups, share groups and streams groups.
 
+mod batches;
 mod copies;
 mod describe;
 mod jobs;
@@ -26,7 +27,7 @@ use serde::Serialize;
 
 use super::{Outcomes, outcome};
 pub use copies::{Copier, CopyOutcome, RecordCopy};
-pub use describe::{Group, GroupMember, Position, describe};
+pub use describe::{Group, GroupMember, Position, describe, describe_all};
 pub use jobs::{ChangedJobs, JobAction, JobChange, Jobs};
 pub use lag::{GroupLag, Lags, lags};
 pub use offsets::{Readers, Unread, UnreadByGroup, delete_offsets, offsets, parse_offsets};
@@ -189,8 +190,12 @@ fn stored_offsets(client: &mut Client, group: &str) -> ClientResult<Vec<calls::C
 
 /// The same with checked names, and without metadata.
 fn committed(client: &mut Client, group: &str) -> ClientResult<Vec<Committed>> {
+    checked(group, stored_offsets(client, group)?)
+}
+
+fn checked(group: &str, offsets: Vec<calls::CommittedOffset>) -> ClientResult<Vec<Committed>> {
     let what = &format!("read the offsets of group {group}");
-    let found = stored_offsets(client, group)?.into_iter().map(|it| {
+    let found = offsets.into_iter().map(|it| {
         Ok(Committed {
             topic: TopicName::new(&it.topic).map_err(|error| ClientError::cannot(what, error))?,
             partition: it.partition,

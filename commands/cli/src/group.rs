@@ -33,8 +33,7 @@ pub(crate) fn run(
         GroupCommand::List(args) => args.run(client),
         GroupCommand::Describe { groups, records } => {
             client.save_round_trips();
-            let described = groups.iter().map(|it| groups::describe(client, it));
-            let described: Vec<_> = described.collect::<Result<_, _>>()?;
+            let described = groups::describe_all(client, groups)?;
             if *records {
                 described.iter().try_for_each(check_records)?;
             }

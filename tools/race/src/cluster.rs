@@ -12,7 +12,7 @@ use crate::plan::{Life, Workload};
 use crate::process::{Process, Undo, run, run_on, split};
 use crate::programs::Programs;
 use crate::three::Network;
-use crate::volume::Volume;
+use crate::volume::{Limits, Volume};
 use crate::wire::Connection;
 
 /// Of the disk that is to be filled.
@@ -40,7 +40,7 @@ pub(crate) enum Disks {
     /// The same, but this node has a file system of its own.
     Own(u32),
     /// Each on a volume with a cloud's limits.
-    Volumes,
+    Volumes(Limits),
 }
 
 /// Running servers. Dropped, they are killed and their folder is removed.
@@ -90,8 +90,8 @@ impl<'a> Cluster<'a> {
             if node.has_own_disk {
                 cluster.mount = Some(mount(&node.folder.join("disk.img"), &node.disk())?);
             }
-            if layout.disks == Disks::Volumes {
-                cluster.volumes.push(Volume::mount(&node.disk())?);
+            if let Disks::Volumes(limits) = layout.disks {
+                cluster.volumes.push(Volume::mount(&node.disk(), limits)?);
             }
             if !life.flush_delay().is_zero() {
                 // `strace` stands aside (`-D`), so that the process that is started is the server.

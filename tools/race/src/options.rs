@@ -67,7 +67,7 @@ pub(crate) struct Options {
     /// Keep a volume mounted there until the input ends.
     #[arg(long, hide = true, value_name = "DIR")]
     pub(crate) keep_volume: Option<PathBuf>,
-    /// Of that volume.
+    /// Of each volume.
     #[command(flatten)]
     pub(crate) volume: crate::volume::Limits,
     /// Only these groups or workloads of tools/race/plan.toml: P1, or "P2 8 x 64".

@@ -23,9 +23,10 @@ use crate::process::{Undo, run, run_on};
 const SECTOR_BYTES: f64 = 512.0;
 
 /// How fast and how large a volume is. The default speed is the base limit of AWS's gp3.
-#[derive(Debug, Clone, Copy, clap::Args)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::Args)]
 pub(crate) struct Limits {
-    #[arg(long, hide = true, default_value_t = 125_000_000)]
+    /// With --volumes: the speed of each.
+    #[arg(long, default_value_t = 125_000_000)]
     volume_bytes_per_s: u32,
     #[arg(long, hide = true, default_value_t = 5 << 10)]
     volume_mib: usize,
@@ -49,10 +50,15 @@ pub(crate) struct Traffic {
 
 impl Volume {
     /// A new one, on a folder that is there.
-    pub(crate) fn mount(at: &Path) -> Result<Self, String> {
+    pub(crate) fn mount(at: &Path, limits: Limits) -> Result<Self, String> {
         let mut keeper = Command::new(std::env::current_exe().map_err(crate::at(at))?)
             .arg("--keep-volume")
             .arg(at)
+            .arg(format!(
+                "--volume-bytes-per-s={}",
+                limits.volume_bytes_per_s
+            ))
+            .arg(format!("--volume-mib={}", limits.volume_mib))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             // Ctrl-C must not reach the commands that it runs.

@@ -47,7 +47,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
                 disks: if name.starts_with(LOCAL) {
                     Disks::Shared
                 } else {
-                    Disks::Volumes
+                    Disks::Volumes(options.volume)
                 },
             };
             let mut note = |Figure(title, goal), value| {

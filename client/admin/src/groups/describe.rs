@@ -1,6 +1,6 @@
 //! State, members and lag of a group.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use chronik_client::shape::Shape;
 use chronik_client::{
@@ -16,7 +16,8 @@ use serde::Serialize;
 
 use super::progress::{Behind, Progress};
 use super::{
-    Committed, Stored, Tasks, Unfinished, committed, if_served, is_of_no_group, shared, streams,
+    Committed, Stored, Tasks, Unfinished, batches, checked, committed, if_served, is_of_no_group,
+    list, shared, streams,
 };
 use crate::brokers::{Brokers, Leaders, leaders_of};
 
@@ -104,35 +105,82 @@ impl Group {
 /// # Errors
 /// Those of [`call_coordinator`], and [`ClientError::Refused`] for a group that is not there.
 pub fn describe(client: &mut Client, name: &str) -> ClientResult<Group> {
-    let mut group = ask(client, name)?;
+    Ok(describe_all(client, &[name.to_owned()])?.remove(0))
+}
+
+/// [`describe`] for each. Several groups share their requests.
+///
+/// # Errors
+/// As [`describe`].
+pub fn describe_all(client: &mut Client, names: &[String]) -> ClientResult<Vec<Group>> {
+    let (mut brokers, mut found) = (Brokers::default(), Vec::new());
+    let mut listed = ask_listed(client, names)?;
+    for name in names {
+        found.push(
+            listed
+                .remove(name)
+                .map_or_else(|| ask_alone(client, name), Ok)?,
+        );
+    }
+    let leaders = leaders(client, found.iter().flat_map(|it| &it.1))?;
+    let logs = brokers.logs_with_retries(client, &leaders);
+    let mut groups = Vec::new();
+    for (mut group, positions) in found {
+        let mut all = Vec::new();
+        for (mut position, progress) in positions {
+            match position.name().filter(|it| leaders.contains_key(it)) {
+                Some(name) => {
+                    let behind = progress.behind(logs.get(&name), brokers.gaps(&name));
+                    position.end = logs.get(&name).map(|it| it.end);
+                    (position.lag, position.deleted_unread) = (behind.lag, behind.deleted_unread);
+                    all.push(behind);
+                }
+                // A source may have fewer partitions than its subtopology has tasks.
+                None if group.r#type == Group::STREAMS && position.committed.is_none() => continue,
+                None => {}
+            }
+            group.partitions.push(position);
+        }
+        let sum = Behind::sum(all.into_iter());
+        (group.lag, group.deleted_unread) = (sum.lag, sum.deleted_unread);
+        if group.r#type == Group::SHARE {
+            shared::add_unfinished(client, &mut group);
+        }
+        groups.push(group);
+    }
+    Ok(groups)
+}
+
+/// A group without its partitions, and these without their logs.
+type Found = (Group, Vec<(Position, Progress)>);
+
+/// Those of several groups that a coordinator lists and describes without an error.
+fn ask_listed(client: &mut Client, names: &[String]) -> ClientResult<BTreeMap<String, Found>> {
+    let wanted: BTreeSet<_> = names.iter().into_btree();
+    let listed = (wanted.len() > 1).then(|| list(client, &[]).ok());
+    let mut listed = listed.flatten().unwrap_or_default();
+    listed.retain(|it| wanted.contains(&it.group) && !it.is_share());
+    let (brokers, mut found) = (&mut Brokers::default(), BTreeMap::new());
+    for batch in batches::of(&mut listed) {
+        let groups = batches::members(client, brokers, &Vec::from_iter(batch));
+        let mut offsets = batches::offsets(client, brokers, batch);
+        for group in groups.into_iter().flatten() {
+            if let Some((name, offsets)) = offsets.remove_entry(&group.group) {
+                let positions = positions(&group, &checked(&name, offsets)?);
+                found.insert(name, (group, positions));
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn ask_alone(client: &mut Client, name: &str) -> ClientResult<Found> {
+    let group = ask(client, name)?;
     let positions = match group.r#type {
         Group::SHARE => shared_positions(client, name)?,
         _ => positions(&group, &committed(client, name)?),
     };
-    let leaders = leaders(client, &positions)?;
-    let mut brokers = Brokers::default();
-    let logs = brokers.logs_with_retries(client, &leaders);
-    let mut all = Vec::new();
-    for (mut position, progress) in positions {
-        match position.name().filter(|it| leaders.contains_key(it)) {
-            Some(name) => {
-                let behind = progress.behind(logs.get(&name), brokers.gaps(&name));
-                position.end = logs.get(&name).map(|it| it.end);
-                (position.lag, position.deleted_unread) = (behind.lag, behind.deleted_unread);
-                all.push(behind);
-            }
-            // A source may have fewer partitions than its subtopology has tasks.
-            None if group.r#type == Group::STREAMS && position.committed.is_none() => continue,
-            None => {}
-        }
-        group.partitions.push(position);
-    }
-    let sum = Behind::sum(all.into_iter());
-    (group.lag, group.deleted_unread) = (sum.lag, sum.deleted_unread);
-    if group.r#type == Group::SHARE {
-        shared::add_unfinished(client, &mut group);
-    }
-    Ok(group)
+    Ok((group, positions))
 }
 
 fn count<S: serde::Serializer>(partitions: &[(String, i32)], to: S) -> Result<S::Ok, S::Error> {
@@ -277,8 +325,12 @@ fn shared_positions(client: &mut Client, name: &str) -> ClientResult<Vec<(Positi
 }
 
 /// Without the partitions that are gone, or that the client may not describe.
-fn leaders(client: &mut Client, positions: &[(Position, Progress)]) -> ClientResult<Leaders> {
-    let names = Vec::from_iter(positions.iter().filter_map(|it| it.0.name()));
+fn leaders<'a>(
+    client: &mut Client,
+    positions: impl Iterator<Item = &'a (Position, Progress)>,
+) -> ClientResult<Leaders> {
+    let mut names = Vec::from_iter(positions.filter_map(|it| it.0.name()));
+    names.sort_unstable();
     client.learn_topics(names.iter().map(|it| &it.0))?;
     let mut all = Leaders::new();
     for same in names.chunk_by(|a, b| a.0 == b.0) {

@@ -6,20 +6,14 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use chronik_client::{Client, ClientResult, described};
-use chronik_client_core::Call;
-use chronik_client_core::calls::{self, PartitionName, Topic, wire_group};
-use chronik_model::{IntoBTree, NodeId, PartitionIndex};
-use chronik_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
+use chronik_client_core::calls::{self, PartitionName, Topic};
+use chronik_model::{IntoBTree, PartitionIndex};
 use chronik_protocol::share::DescribeShareGroupOffsetsRequest;
 use serde::Serialize;
 
-use super::describe::{of_classic, of_consumer};
 use super::progress::{Behind, Progress};
-use super::{Group, ListedGroup, shared, streams};
+use super::{ListedGroup, batches, shared};
 use crate::brokers::{Brokers, Leaders, Logs};
-
-/// Only the offsets of so many groups are in memory at once.
-pub(super) const GROUPS_PER_REQUEST: usize = 100;
 
 described! {
     /// A group in a list, with its lag.
@@ -65,10 +59,8 @@ pub fn lags(
         logs: Logs::new(),
         brokers: Brokers::default(),
     };
-    groups.sort_by(|a, b| batch_key(a).cmp(&batch_key(b)));
-    let alike = groups.chunk_by(|a, b| batch_key(a) == batch_key(b));
     let mut found = Lags::default();
-    for batch in alike.flat_map(|it| it.chunks(GROUPS_PER_REQUEST)) {
+    for batch in batches::of(&mut groups) {
         let told = lookup.progress(batch);
         lookup.learn_logs(&told);
         for listed in batch {
@@ -94,11 +86,6 @@ pub fn lags(
     Ok(found)
 }
 
-/// Groups with the same key can share a request.
-fn batch_key(group: &ListedGroup) -> (NodeId, Option<&str>) {
-    (group.coordinator, group.r#type.as_deref())
-}
-
 /// For each group whose offsets and members were told, the partitions in which it has an offset or an assignment.
 type Told = BTreeMap<String, BTreeMap<PartitionName, Progress>>;
 
@@ -114,15 +101,13 @@ struct Lookup<'a> {
 
 impl Lookup<'_> {
     fn progress(&mut self, batch: &[ListedGroup]) -> Told {
-        let ids = Vec::from_iter(batch.iter().map(|it| it.group.clone()));
-        let node = batch[0].coordinator;
-        if batch[0].r#type.as_deref() == Some(Group::SHARE) {
-            return self.of_share_groups(node, &ids);
+        if batch[0].is_share() {
+            return self.of_share_groups(batch);
         }
-        let mut told = self.of_consumers(node, &ids);
+        let mut told = self.of_consumers(batch);
         let active = (batch.iter()).filter(|it| it.state.as_deref() != Some("Empty"));
         let active = Vec::from_iter(active);
-        let Some(groups) = self.with_members(&active) else {
+        let Some(groups) = batches::members(self.client, &mut self.brokers, &active) else {
             told.retain(|id, _| !active.iter().any(|it| it.group == *id));
             return told;
         };
@@ -138,17 +123,9 @@ impl Lookup<'_> {
         told
     }
 
-    fn of_consumers(&mut self, node: NodeId, ids: &[String]) -> Told {
-        let client = &mut *self.client;
-        let calls = self.brokers.ask(node, |broker| {
-            client.by_versions(&broker, |it| calls::fetch_offsets_of_groups(it, ids, false))
-        });
-        let answers = calls.iter().flatten().filter_map(|it| self.call(node, it));
+    fn of_consumers(&mut self, batch: &[ListedGroup]) -> Told {
         let mut told = Told::new();
-        for (group, offsets) in Vec::from_iter(answers.flatten()) {
-            let Ok(offsets) = offsets.committed() else {
-                continue;
-            };
+        for (group, offsets) in batches::offsets(self.client, &mut self.brokers, batch) {
             let offsets = offsets.iter().filter_map(|it| {
                 Some((
                     self.name_of(&it.topic, it.partition)?,
@@ -160,10 +137,14 @@ impl Lookup<'_> {
         told
     }
 
-    fn of_share_groups(&mut self, node: NodeId, ids: &[String]) -> Told {
-        let groups = (ids.iter()).flat_map(|it| calls::describe_share_offsets(it).groups);
+    fn of_share_groups(&mut self, batch: &[ListedGroup]) -> Told {
+        let groups = (batch.iter()).flat_map(|it| calls::describe_share_offsets(&it.group).groups);
         let groups = groups.collect();
-        let answer = self.call(node, &DescribeShareGroupOffsetsRequest { groups });
+        let answer = self.brokers.call(
+            self.client,
+            batch[0].coordinator,
+            &DescribeShareGroupOffsetsRequest { groups },
+        );
         let groups = answer.into_iter().flat_map(|it| it.groups);
         let mut told = Told::new();
         for group in groups.filter(|it| it.error_code == 0) {
@@ -176,33 +157,6 @@ impl Lookup<'_> {
             }
         }
         told
-    }
-
-    /// These groups of one type and coordinator, with their members. `None` if that does not answer.
-    fn with_members(&mut self, groups: &[&ListedGroup]) -> Option<Vec<Group>> {
-        let ids = Vec::from_iter(groups.iter().map(|it| wire_group(&it.group)));
-        Some(match groups.first().map(|it| batch_key(it)) {
-            Some((node, Some("classic") | None)) => {
-                let answer = self.call(node, &DescribeGroupsRequest::default().with_groups(ids))?;
-                Vec::from_iter(answer.groups.iter().map(|it| of_classic(&it.group_id, it)))
-            }
-            Some((node, Some("consumer"))) => {
-                let request = ConsumerGroupDescribeRequest::default().with_group_ids(ids);
-                let answer = self.call(node, &request)?;
-                Vec::from_iter(answer.groups.iter().map(|it| of_consumer(&it.group_id, it)))
-            }
-            Some((node, Some(Group::STREAMS))) => {
-                let (client, mut all) = (&mut *self.client, Vec::new());
-                for it in groups {
-                    all.extend(
-                        self.brokers
-                            .ask(node, |_| streams::ask(client, &it.group))?,
-                    );
-                }
-                all
-            }
-            Some((_, Some(_))) | None => Vec::new(),
-        })
     }
 
     fn learn_logs(&mut self, told: &Told) {
@@ -222,9 +176,5 @@ impl Lookup<'_> {
         let topic = self.topics.get(topic)?;
         let partition = topic.partition(PartitionIndex(index))?;
         Some((topic.name.clone(), partition.index))
-    }
-
-    fn call<C: Call>(&mut self, node: NodeId, call: &C) -> Option<C::Answer> {
-        self.brokers.call(self.client, node, call)
     }
 }

@@ -7,15 +7,14 @@ use chronik_client::{
     Client, ClientError, ClientResult, call_coordinator, check, parse_offset, parse_partition,
     parse_topic, plain,
 };
-use chronik_client_core::Target;
 use chronik_client_core::calls::{self, CommittedOffset};
 use chronik_model::IntoBTree;
 use chronik_model::words::count;
 use chronik_status::config::DeletedRange;
 use serde::Serialize;
 
-use super::lag::GROUPS_PER_REQUEST;
-use super::{Committed, Group, ListedGroup, TopicSelection, committed, describe, list, shared};
+use super::{Committed, Group, TopicSelection, batches, committed, describe, list, shared};
+use crate::brokers::Brokers;
 
 /// Most groups that the text of an [`Unread`] names. The JSON has all.
 const NAMED_GROUPS: usize = 10;
@@ -107,10 +106,12 @@ impl Readers {
 
     fn ask(&mut self, client: &mut Client) -> ClientResult<()> {
         let mut all = list(client, &[])?;
-        all.sort_by_key(|it| it.coordinator);
-        let alike = all.chunk_by(|a, b| a.coordinator == b.coordinator);
-        for batch in alike.flat_map(|it| it.chunks(GROUPS_PER_REQUEST)) {
-            let mut told = committed_at_once(client, batch);
+        let brokers = &mut Brokers::default();
+        for batch in batches::of(&mut all) {
+            let mut told = match batch[0].is_share() {
+                true => BTreeMap::new(),
+                false => batches::offsets(client, brokers, batch),
+            };
             for listed in batch {
                 let offsets = match told.remove(&listed.group) {
                     Some(offsets) => offsets,
@@ -129,23 +130,6 @@ impl Readers {
             }
         }
     }
-}
-
-/// The offsets of groups of one coordinator, without a second attempt. Share groups and those with an error are left out.
-fn committed_at_once(
-    client: &mut Client,
-    groups: &[ListedGroup],
-) -> BTreeMap<String, Vec<CommittedOffset>> {
-    let ids = groups.iter().filter(|it| !it.is_share());
-    let ids = Vec::from_iter(ids.map(|it| it.group.clone()));
-    let Some(first) = groups.first().filter(|_| !ids.is_empty()) else {
-        return BTreeMap::new();
-    };
-    let node = Target::Broker(first.coordinator);
-    let calls = client.by_versions(&node, |it| calls::fetch_offsets_of_groups(it, &ids, false));
-    let answers = (calls.iter().flatten()).map_while(|it| client.call(node.clone(), it).ok());
-    let told = answers.flatten();
-    (told.filter_map(|(group, it)| Some((group, it.committed().ok()?)))).into_btree()
 }
 
 /// The offsets of a group in these topics, or without any in all.
