@@ -1,8 +1,9 @@
 //! Evens out bytes and traffic.
 //!
-//! Each step lowers the sum of the squared [deviations](crate::shares), so no plan goes round in a circle. The *gap* of a step
-//! is how much more the giver has than the receiver, in the mean of before and after. Steps with a wide gap come first, so that
-//! bytes go straight from the fullest nodes to the emptiest. A change of leader copies nothing, and comes before each of them.
+//! Each step lowers the sum of the squared [deviations](crate::shares), or that of the bytes alone while a disk is far from its
+//! share. The *gap* of a step is how much more the giver has than the receiver, in the mean of before and after. Steps with a wide
+//! gap come first, so that bytes go straight from the fullest nodes to the emptiest. A change of leader copies nothing, and comes
+//! before each of them.
 //!
 //! Work begins at a larger deviation than it ends at. The difference is the [doubt](DOUBT) in a measurement.
 
@@ -29,6 +30,14 @@ const END: Bounds = Bounds {
     deviation: [0.03; 2],
     gap: 0.015,
 };
+
+impl Bounds {
+    /// Whether a step between nodes with these deviations is due for its bytes alone. Such steps come last.
+    fn overrules_traffic(self, giver: Load, receiver: Load) -> bool {
+        self.gap <= BEGIN.gap && giver[BYTES].max(-receiver[BYTES]) > BEGIN.deviation[BYTES]
+    }
+}
+
 /// Far more passes over the partitions than a plan needs.
 const MOST_PASSES: usize = 64;
 
@@ -186,6 +195,7 @@ impl<'a, 'b> Search<'a, 'b> {
         let is_lower = |lowest: &Load| {
             let gain = |kind: usize| own[kind] - lowest[kind] - taken[kind] / 2.0 - bounds.gap;
             scaled[BYTES] * gain(BYTES) + scaled[TRAFFIC] * gain(TRAFFIC) >= 0.0
+                || (gain(BYTES) >= 0.0 && bounds.overrules_traffic(own, *lowest))
         };
         // A node without a share keeps what it has.
         let gives = taken[BYTES] + taken[TRAFFIC] > 0.0;
@@ -215,11 +225,13 @@ impl<'a, 'b> Search<'a, 'b> {
         }
         let [taken, given] = [from, to].map(|it| self.shares.effect(it, weight));
         let scaled = self.shares.scaled(weight);
-        let gain = |kind: usize| {
-            scaled[kind] * (giver[kind] - receiver[kind] - (taken[kind] + given[kind]) / 2.0)
-        };
+        let gap_in = |kind: usize| giver[kind] - receiver[kind] - (taken[kind] + given[kind]) / 2.0;
+        let gain = |kind: usize| scaled[kind] * gap_in(kind);
         let gap = (gain(BYTES) + gain(TRAFFIC)) / (scaled[BYTES] + scaled[TRAFFIC]);
-        (gap >= bounds.gap).then_some(gap)
+        let is_for_bytes = weight[BYTES] > 0.0
+            && gap_in(BYTES) >= bounds.gap
+            && bounds.overrules_traffic(giver, receiver);
+        (gap >= bounds.gap || is_for_bytes).then_some(gap)
     }
 
     /// Bytes come before traffic: neither node ends far from its share, unless one of them was further.

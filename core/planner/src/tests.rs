@@ -326,3 +326,30 @@ fn another_replication_factor_keeps_the_leader_and_spreads_over_racks() {
     check("Aab", &[1, 2, 3], 1, "2");
     check("abC", &[1], 3, "12");
 }
+
+#[test]
+fn traffic_that_disagrees_with_the_bytes_leaves_no_disk_uneven() {
+    let kib = [vec![10_240; 4], vec![4_096; 2], vec![256; 36]].concat();
+    for seed in 0..500 {
+        let mut sample = sample("aaaaa", &vec![(&[1, 2, 3][..], 0); kib.len()]);
+        let mut rng = Rng::new(seed);
+        // Only the last partitions were written lately.
+        let (first_busy, share) = (rng.below(7), 1 + rng.below(60));
+        for ((index, held), kib) in (0..).zip(&mut sample.partitions).zip(&kib) {
+            held.bytes = kib << 10;
+            held.rates.written = u64::from(index >= first_busy) * rng.below(held.bytes) / share;
+        }
+        let bytes = Vec::from_iter(
+            sample
+                .plan(Goal::Balance)
+                .nodes
+                .iter()
+                .map(|it| it.bytes[1]),
+        );
+        let mean = bytes.iter().sum::<u64>() / 5;
+        let is_even = bytes.iter().all(|it| it.abs_diff(mean) <= mean * 8 / 100);
+        assert!(is_even, "{seed}: {bytes:?}");
+        sample.apply(&sample.plan(Goal::Balance));
+        assert_eq!(text(&sample.plan(Goal::Balance)), "", "{seed}");
+    }
+}
