@@ -23,6 +23,7 @@ from staging.loads import RackReader, RackWriter
 from staging.network import ADDRESSES, RACKS, REGION, Network
 from staging.racks import PATIENT, ROOMY, Racks, in_turn, new_racks
 from support import logs, wire
+from support.commands import output_of
 from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import KAFKA_LIB
 from support.kafka_tools import JVM_FLAGS, LOG_CONFIG, require_jars
@@ -134,6 +135,24 @@ def test_three_libraries_stay_in_their_racks_and_keep_their_order_through_kills(
         shares.append(wait_in_racks(racks, clients))
     record_property("between racks with three libraries, at first and after each kill", "; ".join(shares))
     for topic in commands:
+        assert_read_once_and_in_order(topic, [it for it in clients if it.topic == topic])
+    racks.stop_and_compare_all(*commands)
+
+
+def test_three_libraries_follow_a_move_to_another_node_of_their_rack(
+    request: pytest.FixtureRequest, commands: dict[str, list[object]], network: Network, tmp_path: Path
+):
+    """Nodes 1 and 4 are in rack a. Node 1 leads a third of the partitions, and stands in for the others."""
+    bucket = serve_bucket(request, ADDRESSES[REGION])
+    racks, clients = new_racks(request, ROOMY | PATIENT | bucket.settings(), network, count=4).start(), []
+    for topic, line in commands.items():
+        racks.create_on(topic, in_turn(6))
+        clients += [enter(request, closing(Keyed(racks, tmp_path, line, topic, rack))) for rack in RACKS]
+    go_on(clients)
+    output_of(racks.bootstrap, "cluster", "drain", 1)
+    wait_in_racks(racks, clients)
+    for topic in commands:
+        assert all(sorted(it.replicas) == [2, 3, 4] for it in racks.wait_healed(topic))
         assert_read_once_and_in_order(topic, [it for it in clients if it.topic == topic])
     racks.stop_and_compare_all(*commands)
 
