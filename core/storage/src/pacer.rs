@@ -17,7 +17,8 @@ use chronik_model::{Mono, mutant};
 
 /// Cloud volumes count a request of up to this size as one operation.
 pub const MIN_PIECE_BYTES: u64 = 256 << 10;
-/// However late commits are, background work keeps two pieces: one is served while the next waits.
+/// However late commits are, background work keeps two pieces: one is served while the next waits. On a disk that takes longer
+/// for them than [`OWN_DELAY`], they have half the size.
 const MIN_WINDOW_BYTES: u64 = 2 * MIN_PIECE_BYTES;
 /// A disk that suddenly slows down delays one commit by this much.
 pub const MAX_WINDOW_BYTES: u64 = 4 << 20;
@@ -80,7 +81,7 @@ impl<P> Pacer<P> {
         let (_, bytes, began) = self.pieces.pop_front().expect("a piece ends once");
         self.queued_bytes -= bytes;
         if !self.is_late(now.since(began)) {
-            self.resize(self.window_bytes + bytes / 4);
+            self.window_bytes = MAX_WINDOW_BYTES.min(self.window_bytes + bytes / 4);
         }
     }
 
@@ -98,7 +99,13 @@ impl<P> Pacer<P> {
         if self.is_late(took) {
             self.pauses_left = PAUSED_STEPS;
             let least = if mutant!(WriteBackStarves) { 0 } else { bytes };
-            self.resize((self.window_bytes * 3 / 4).max(least));
+            let floor = match self.exceeds_own_delay(took) || self.window_bytes < MIN_WINDOW_BYTES {
+                true => MIN_WINDOW_BYTES / 2,
+                false => MIN_WINDOW_BYTES,
+            };
+            self.window_bytes = (self.window_bytes * 3 / 4)
+                .max(least)
+                .clamp(floor, MAX_WINDOW_BYTES);
         }
     }
 
@@ -115,8 +122,8 @@ impl<P> Pacer<P> {
     /// Other users of a disk delay commits too. With the smallest window, work would then crawl and help nobody.
     fn note_time(&mut self, bytes: u64, took: Duration) {
         let mut quickest = self.quickest_commit.map_or(took, |it| it.min(took));
-        let is_light = self.window_bytes == MIN_WINDOW_BYTES && bytes <= MIN_PIECE_BYTES;
-        let is_slower = is_light && took > quickest + OWN_DELAY && !mutant!(DiskNeverSlowsDown);
+        let is_light = self.window_bytes <= MIN_WINDOW_BYTES && bytes <= MIN_PIECE_BYTES;
+        let is_slower = is_light && self.exceeds_own_delay(took) && !mutant!(DiskNeverSlowsDown);
         self.slower_commits = if is_slower {
             self.slower_commits + 1
         } else {
@@ -133,8 +140,8 @@ impl<P> Pacer<P> {
         took > quickest + LONGEST_DELAY.min(quickest + TOLERATED_DELAY)
     }
 
-    fn resize(&mut self, bytes: u64) {
-        self.window_bytes = bytes.clamp(MIN_WINDOW_BYTES, MAX_WINDOW_BYTES);
+    fn exceeds_own_delay(&self, took: Duration) -> bool {
+        self.quickest_commit.is_some_and(|it| took > it + OWN_DELAY)
     }
 }
 
@@ -216,6 +223,13 @@ mod tests {
                 assert!(took <= most, "{took:?} at {mb_per_s} MB/s");
             }
         }
+    }
+
+    #[test]
+    fn j28_a_very_slow_disk_gets_smaller_pieces() {
+        let (speed, took) = Queue::new(40, 500).work(4_096);
+        assert!(speed >= 36, "{speed} MB/s");
+        assert!(took <= Duration::from_millis(8), "{took:?}");
     }
 
     #[test]

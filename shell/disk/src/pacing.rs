@@ -93,8 +93,12 @@ pub(crate) fn read_for(
 }
 
 /// Has the disk read one piece from `position` on, while the reader is busy with what it has. Does not wait.
+/// A disk that gets halved pieces has no time for one outside the window.
 pub fn read_ahead(file: &File, position: u64) {
-    Direction::Read.begin(file, &(position..position.saturating_add(piece_bytes())));
+    let bytes = piece_bytes();
+    if bytes >= MIN_PIECE_BYTES {
+        Direction::Read.begin(file, &(position..position.saturating_add(bytes)));
+    }
 }
 
 /// Appends buffers to a file that ends at `position`, and has the disk write them. Otherwise they would pile up in the page
