@@ -27,7 +27,7 @@ const SECTOR_BYTES: f64 = 512.0;
 pub(crate) struct Limits {
     /// With --volumes: the speed of each.
     #[arg(long, default_value_t = 125_000_000)]
-    volume_bytes_per_s: u32,
+    pub(crate) volume_bytes_per_s: u32,
     #[arg(long, hide = true, default_value_t = 5 << 10)]
     volume_mib: usize,
 }

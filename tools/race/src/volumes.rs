@@ -61,6 +61,7 @@ pub(crate) fn run(options: &Options) -> Result<(), String> {
                     server: &programs.server,
                     part: "",
                     lengths: options.lengths(),
+                    limits: options.volume,
                     note: &mut note,
                 };
                 let result = scene(&mut stage);

@@ -16,7 +16,7 @@ use crate::process::{self, Counters};
 use crate::stats::quantile;
 use crate::table::{Figure, Goal};
 use crate::three::{Load, SHORT_BACKOFF_MS, now_s};
-use crate::volume::Traffic;
+use crate::volume::{Limits, Traffic};
 
 /// Scenes whose names begin so have the machine's own disk.
 pub(super) const LOCAL: &str = "local-";
@@ -57,7 +57,7 @@ pub(super) const IN_MANUAL: [&str; 9] = [
 /// Batches of 250 records. A connection writes to one partition.
 const LARGE: &str = "--driver native --connections 6 --pipeline 5 -s 1000 --batch-size 252500";
 const SMALL: &str = "--driver native --connections 30 --pipeline 5 -s 1000 --batch-size 16384";
-const BUSY: &str = "--rate 30000 -s 1000 -c 100000 --linger-ms 5";
+const BUSY: &str = "-s 1000 -c 100000 --linger-ms 5";
 const BUSY_100: &str = "--rate 20000 -s 1000 -c 100000 --linger-ms 5";
 /// The loads of docs/operate/sizing.md.
 const SIZING: [&str; 3] = [
@@ -82,6 +82,7 @@ pub(super) struct Stage<'a> {
     pub(super) cluster: Cluster<'a>,
     pub(super) server: &'a Path,
     pub(super) lengths: Lengths,
+    pub(super) limits: Limits,
     /// Stands before the titles of figures, in a scene that has several parts.
     pub(super) part: &'static str,
     /// Takes each figure as it is measured.
@@ -160,11 +161,13 @@ impl Stage<'_> {
         Ok(old)
     }
 
+    /// The load takes a quarter of a volume's speed.
     fn beside_load(&mut self) -> Result<(), String> {
+        let args = format!("{BUSY} --rate {}", self.limits.volume_bytes_per_s / 4_000);
         let probe = self.cluster.plain_topic(PROBE_PARTITIONS)?;
         let (busy, goal) = (self.cluster.plain_topic(30)?, Goal::Own(AtMost, 30.0));
         self.probe(&probe, goal, |it| {
-            let result = it.run(&busy, BUSY)?;
+            let result = it.run(&busy, &args)?;
             it.add("the load, MB/s", Goal::None, result.bytes_per_s / 1e6);
             it.add_own_p99(goal, &result);
             Ok(())
