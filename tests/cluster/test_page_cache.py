@@ -93,6 +93,14 @@ def test_the_page_cache_has_the_replicas_that_can_be_read(cluster: Cluster, size
     writer.assert_kept_by(unread)
 
 
+def test_a_follower_keeps_what_it_is_going_to_index(cluster: Cluster):
+    cluster.start().create_topic("t", 1, LARGE | {"chronik.search.enable": "true"})
+    writer, batches = Writer(cluster, "t"), WRITTEN_BYTES // BULK_BYTES // 2
+    for _ in range(batches):
+        writer.send(BULK_BYTES)
+    assert min(cached_share(node, "t", batches * BULK_BYTES) for node in cluster.nodes) > 0.9
+
+
 @pytest.mark.kafka_tools
 def test_kafka_reads_the_segment_of_a_follower(cluster: Cluster):
     kafka_tools.require_jars()

@@ -37,5 +37,6 @@ pub fn log_config(config: &TopicConfig) -> LogConfig {
             delete_retention_ms: config.delete_retention_ms,
         }),
         is_tiered: config.tiering.is_some(),
+        is_indexed: config.search_index,
     }
 }

@@ -30,11 +30,12 @@ impl Audience {
 }
 
 impl PartitionLog {
-    /// Whether its bytes may leave the page cache. Each replica of a compacted log reads its own segments, and so does a
-    /// coordinator that takes over. A lazy log acknowledges from the page cache.
+    /// Whether its bytes may leave the page cache. Each replica of a compacted or indexed log reads its own segments, and so
+    /// does a coordinator that takes over. A lazy log acknowledges from the page cache.
     pub(crate) fn is_unread(&self) -> bool {
         self.audience == Audience::Nobody
             && self.config.compact.is_none()
+            && !self.config.is_indexed
             && self.mode == Mode::Journaled
     }
 }

@@ -27,6 +27,8 @@ pub struct LogConfig {
     pub compact: Option<CompactionConfig>,
     /// `remote.storage.enable`: retention and compaction work in the other tier, and leave the segments alone.
     pub is_tiered: bool,
+    /// `chronik.search.enable`: each replica reads its own segments.
+    pub is_indexed: bool,
 }
 
 impl LogConfig {
@@ -44,6 +46,7 @@ impl LogConfig {
         is_retention_put_off: false,
         compact: None,
         is_tiered: false,
+        is_indexed: false,
     };
 
     /// The mode that `flush.messages` asks for.

@@ -196,6 +196,7 @@ pub(crate) fn config(segment_bytes: u64, flush_messages: u64) -> LogConfig {
         is_retention_put_off: false,
         compact: None,
         is_tiered: false,
+        is_indexed: false,
     }
 }
 

@@ -41,6 +41,7 @@ const TIERED: LogConfig = LogConfig {
     is_retention_put_off: false,
     compact: None,
     is_tiered: true,
+    is_indexed: false,
 };
 
 /// A store and its ring, from one recovery to a kill.
