@@ -52,3 +52,15 @@ def test_a_user_with_rights_on_one_prefix_saves_its_topics(started, tmp_path: Pa
     report = backup(*create, "--allow-denied", brokers=source.bootstrap)
     assert report["topics"] == 1 and report["bytes"] > 0 and not report["complete"]
     assert "no defaults of the brokers" in str(backup("list", tmp_path))
+
+
+def test_a_topic_whose_settings_are_denied_is_left_out_and_named(started, tmp_path: Path):
+    source = started(GUARDED)
+    for topic in ("orders", "pay"):
+        create_topic(source.bootstrap, topic)
+    with closing(Peer(source)) as admin:
+        grant(admin, Acl("ANONYMOUS", "Read", "Topic", "pay"))
+
+    assert "settings of topic pay" in refusal(1, "create", tmp_path, brokers=source.bootstrap)
+    report = backup("create", tmp_path, "--allow-denied", brokers=source.bootstrap)
+    assert report["topics"] == 1 and not report["complete"] and "lacks topic pay" in str(backup("list", tmp_path))

@@ -1,6 +1,8 @@
 """On three brokers with transactions and groups, too, commands need at most twice the round trips of kcat."""
 
 import json
+import os
+import signal
 import subprocess
 from pathlib import Path
 
@@ -11,6 +13,7 @@ from support import wire
 from support.clusters import Cluster
 from support.commands import command, json_of, output_of
 from support.deadline import PATIENCE_S, wait_until
+from support.harness import Broker
 from support.meter import Counts, Meter
 from support.routes import CALM
 
@@ -96,3 +99,37 @@ def test_many_groups_are_described_together_as_each_alone(cluster: Cluster):
         assert together == [it for name in names for it in json_of(at, "group", "describe", name)]
         assert "nowhere not found" in command(at, "group", "describe", *names, "nowhere").stderr
     assert counts.round_trips() < len(names) / 2, counts
+
+
+def test_groups_are_described_without_a_node_that_has_none_of_them(cluster: Cluster):
+    with Meter(*cluster.nodes) as meter:
+        at = meter.bootstrap
+        cluster.start(CALM | {"offsets.topic.num.partitions": "1"}).create_topic("t")
+        for name in "ab":
+            output_of(at, "group", "reset-offsets", name, "--topic", "t", "--to-offset", 0, "--execute")
+        needed = {cluster.leader(it).node_id for it in ("t", "__consumer_offsets")}
+        asked = set[int]()
+        meter.loses = lambda node, _key: bool(asked.add(node.node_id))
+        first = at.split(",")[min(needed) - 1]
+        assert [it["group"] for it in json_of(first, "group", "describe", "a", "b")] == ["a", "b"]
+    assert asked == needed
+
+
+def test_consume_goes_on_when_a_leader_is_silent(cluster: Cluster):
+    values = [f"value-{it}" for it in range(30)]
+    with Meter(*cluster.nodes) as meter:
+        cluster.start().create_topic("t", 1)
+        output_of(meter.bootstrap, "produce", "t", *values)
+        leader = cluster.leader("t")
+
+        def pause(node: Broker, key: int) -> bool:
+            if node is leader and key == wire.LIST_OFFSETS:
+                os.kill(leader.pid, signal.SIGSTOP)
+            return False
+
+        meter.loses = pause
+        try:
+            others = ",".join(it for it, node in zip(meter.bootstrap.split(","), cluster.nodes) if node is not leader)
+            assert output_of(others, "consume", "t", "-b", "-n", 30, "-f", "value").split() == values
+        finally:
+            os.kill(leader.pid, signal.SIGCONT)

@@ -22,6 +22,7 @@ from support.nodes import Node
 QUIET_S = 0.03
 # A round trip waits so long for the responses that it lacks. A Fetch that finds no records takes longer.
 PATIENCE_S = 0.3
+PIECE_BYTES = 16 << 10
 
 
 @dataclass
@@ -50,6 +51,8 @@ class Meter:
 
     def __init__(self, *brokers: Broker):
         self.quiet_s = QUIET_S
+        # Of each connection, in each direction.
+        self.bytes_per_s: float | None = None
         # Is told the broker and the API key of each response before that is passed on. If it returns True, the
         # response is lost with its connection.
         self.loses: Callable[[Broker, int], bool] = lambda _broker, _key: False
@@ -102,7 +105,7 @@ class Meter:
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             with self._changed:
                 self._connections.add(connection)
-            threads = [_spawn(self._ask, near, far, connection), _spawn(_answer, near, connection)]
+            threads = [_spawn(self._ask, near, far, connection), _spawn(self._answer, near, connection)]
             self._hold(far, broker, connection)
             with self._changed:
                 self._connections.remove(connection)
@@ -119,7 +122,7 @@ class Meter:
                     connection.asked.append(key)
                     if self._counts:
                         self._counts.requests[key] += 1
-                far.sendall(frame)
+                self._send(far, frame)
         _hang_up(far)
 
     def _hold(self, far: socket.socket, broker: Broker, connection: _Connection) -> None:
@@ -162,12 +165,18 @@ class Meter:
                 it.passed.put(frame)
             it.held.clear()
 
+    def _answer(self, near: socket.socket, connection: _Connection) -> None:
+        with suppress(OSError):
+            while frame := connection.passed.get():
+                self._send(near, frame)
+        _hang_up(near)
 
-def _answer(near: socket.socket, connection: _Connection) -> None:
-    with suppress(OSError):
-        while frame := connection.passed.get():
-            near.sendall(frame)
-    _hang_up(near)
+    def _send(self, end: socket.socket, frame: bytes) -> None:
+        if not (speed := self.bytes_per_s):
+            return end.sendall(frame)
+        for start in range(0, len(frame), PIECE_BYTES):
+            time.sleep(len(piece := frame[start : start + PIECE_BYTES]) / speed)
+            end.sendall(piece)
 
 
 def _spawn(work: Callable[..., None], *arguments: object) -> threading.Thread:

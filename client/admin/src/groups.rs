@@ -26,6 +26,8 @@ use chronik_protocol::messages::DeleteGroupsRequest;
 use serde::Serialize;
 
 use super::{Outcomes, outcome};
+use crate::brokers::Brokers;
+use batches::Batch;
 pub use copies::{Copier, CopyOutcome, RecordCopy};
 pub use describe::{Group, GroupMember, Position, describe, describe_all};
 pub use jobs::{ChangedJobs, JobAction, JobChange, Jobs};
@@ -94,7 +96,7 @@ pub fn list(client: &mut Client, states: &[String]) -> ClientResult<Vec<ListedGr
 /// # Errors
 /// Those of [`call_coordinator`].
 pub fn delete(client: &mut Client, groups: &[String]) -> ClientResult<Outcomes> {
-    let (mut outcomes, mut told) = (Vec::new(), delete_listed(client, groups)?);
+    let (mut outcomes, mut told) = (Vec::new(), delete_together(client, groups)?);
     for group in groups {
         if let Some(code) = told.remove(group) {
             outcomes.push(outcome("delete group", group, code, None));
@@ -110,24 +112,11 @@ pub fn delete(client: &mut Client, groups: &[String]) -> ClientResult<Outcomes> 
     Ok(outcomes)
 }
 
-/// Sends each coordinator one request for those of several groups that it lists. Returns the codes that are final.
-fn delete_listed(client: &mut Client, groups: &[String]) -> ClientResult<BTreeMap<String, i16>> {
-    let wanted: BTreeSet<_> = groups.iter().into_btree();
-    let listed = (wanted.len() > 1).then(|| list(client, &[]).ok());
-    let mut by_node: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for it in listed
-        .iter()
-        .flatten()
-        .flatten()
-        .filter(|it| wanted.contains(&it.group))
-    {
-        by_node
-            .entry(it.coordinator)
-            .or_default()
-            .push(wire_group(&it.group));
-    }
+/// Returns the codes that are final.
+fn delete_together(client: &mut Client, groups: &[String]) -> ClientResult<BTreeMap<String, i16>> {
     let mut codes = BTreeMap::new();
-    for (node, names) in by_node {
+    for Batch(node, ids) in batches::named(client, groups) {
+        let names = ids.iter().map(|it| wire_group(it)).collect();
         let request = DeleteGroupsRequest::default().with_groups_names(names);
         let results = client.call(Target::Broker(node), &request)?.results;
         let results = results.iter().filter(|it| !is_transient(it.error_code));
@@ -136,11 +125,11 @@ fn delete_listed(client: &mut Client, groups: &[String]) -> ClientResult<BTreeMa
     Ok(codes)
 }
 
-/// [`check_deletion`] for each. Only a group that is not listed as empty is asked about.
+/// [`check_deletion`] for each. Only a group that is not found empty with others is asked about alone.
 pub fn check_deletions(client: &mut Client, groups: &[String]) -> Outcomes {
-    let listed = (groups.len() > 1).then(|| list(client, &[]).ok());
-    let listed = listed.flatten().unwrap_or_default().into_iter();
-    let empty = listed.filter(|it| it.state.as_deref() == Some("Empty"));
+    let (batches, brokers) = (batches::named(client, groups), &mut Brokers::default());
+    let found = (batches.iter()).flat_map(|it| batches::find(client, brokers, it));
+    let empty = found.filter(|it| it.members.is_empty());
     let empty: BTreeSet<String> = empty.map(|it| it.group).into_btree();
     let check = |it: &String| match empty.contains(it) {
         true => (it.clone(), Ok(())),

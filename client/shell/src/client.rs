@@ -9,7 +9,7 @@ use chronik_client_core::{
     is_transient, is_unknown_topic,
 };
 use chronik_executor::block_on;
-use chronik_model::{NodeId, PartitionIndex, TopicName};
+use chronik_model::{NodeId, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::api::Api;
 use chronik_status::ClusterStatus;
 
@@ -21,21 +21,25 @@ use crate::transport::Sockets;
 
 /// A cluster as seen from outside.
 #[derive(Debug)]
-pub struct Client(KafkaClient<Sockets>);
+pub struct Client(
+    KafkaClient<Sockets>,
+    /// See [`Self::keep_to`].
+    BTreeMap<TopicName, TopicId>,
+);
 
 impl Client {
     /// A client that connects when it is first asked for something.
     #[must_use]
     pub fn for_brokers(bootstrap: Vec<BrokerAddress>, timeout: Duration) -> Self {
         let sockets = Sockets::new(bootstrap, Login::default(), timeout);
-        Self(KafkaClient::new(sockets))
+        Self(KafkaClient::new(sockets), BTreeMap::new())
     }
 
     /// The same client with TLS or a login. It has not connected yet.
     #[must_use]
     pub fn with_login(self, login: Login) -> Self {
         let sockets = Sockets::new(self.0.transport().bootstrap.clone(), login, self.timeout());
-        Self(KafkaClient::new(sockets))
+        Self(KafkaClient::new(sockets), BTreeMap::new())
     }
 
     /// From now on its first connection also serves the broker with that address, and it remembers the coordinators of groups.
@@ -236,6 +240,11 @@ impl Client {
         let mut retry = Retry::within(patience.min(self.timeout()));
         loop {
             let error = match block_on(self.0.topic(name, if_missing))? {
+                Ok(topic) if self.is_another(&topic) => {
+                    self.forget_topic(name);
+                    let why = "it was deleted and created anew meanwhile";
+                    return Err(ClientError::cannot(format!("read topic {name}"), why));
+                }
                 Ok(topic) => return Ok(topic),
                 Err(code) => code,
             };
@@ -251,6 +260,25 @@ impl Client {
                 None,
             ));
         }
+    }
+
+    /// From now on a [`Reader`](crate::Reader) asks for this topic by its id, and [`Self::topic`] refuses another of its name.
+    pub fn keep_to(&mut self, topic: &Topic) {
+        self.1.insert(topic.name.clone(), topic.id);
+    }
+
+    /// Whether the cluster now has another topic under the name of one that the client [keeps to](Self::keep_to).
+    pub fn is_replaced(&mut self, name: &TopicName) -> bool {
+        self.forget_topic(name);
+        matches!(block_on(self.0.topic(name, IfMissing::Fail)), Ok(Ok(it)) if self.is_another(&it))
+    }
+
+    pub(crate) fn kept_id(&self, name: &TopicName) -> Option<TopicId> {
+        self.1.get(name).copied()
+    }
+
+    fn is_another(&self, topic: &Topic) -> bool {
+        self.kept_id(&topic.name).is_some_and(|id| id != topic.id)
     }
 
     /// See [`KafkaClient::known_leader`].

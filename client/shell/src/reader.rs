@@ -84,7 +84,10 @@ impl Reader {
         }
         let all_bytes = positions.iter().map(|it| i64::from(it.0.max_bytes)).sum();
         let calls = fetches.iter().map(|((_, target), places)| {
-            let own = Vec::from_iter(places.iter().map(|at| positions[*at].0.clone()));
+            let mut own = Vec::from_iter(places.iter().map(|at| positions[*at].0.clone()));
+            for position in &mut own {
+                position.id = client.kept_id(&position.key.0).unwrap_or(position.id);
+            }
             let options = FetchOptions {
                 isolation: self.isolation.into(),
                 wait: self.wait,

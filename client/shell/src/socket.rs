@@ -9,11 +9,16 @@ use chronik_client_core::BrokerAddress;
 
 use crate::system::{self, Simulation, SocketId};
 
+/// Each byte that arrives puts the deadline off by this much, so a link of 10 KB/s is slow, and not silent.
+const TIME_FOR_A_BYTE: Duration = Duration::from_micros(100);
+
 /// A connection whose reads and writes end at a deadline.
 #[derive(Debug)]
 pub(crate) struct Socket {
     kind: Kind,
     deadline: Instant,
+    /// The deadline is never further away than it was when it was set.
+    patience: Duration,
 }
 
 #[derive(Debug)]
@@ -31,8 +36,7 @@ impl Socket {
     pub(crate) fn connect(address: &BrokerAddress, deadline: Instant) -> io::Result<Self> {
         if let Some(simulation) = system::simulation() {
             let id = simulation.connect(address, remaining(deadline)?)?;
-            let kind = Kind::Simulated(Simulated(id));
-            return Ok(Self { kind, deadline });
+            return Ok(Self::new(Kind::Simulated(Simulated(id)), deadline));
         }
         let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
         for socket in (address.host.as_str(), address.port).to_socket_addrs()? {
@@ -47,14 +51,21 @@ impl Socket {
         Err(failure)
     }
 
-    pub(crate) const fn over(stream: TcpStream, deadline: Instant) -> Self {
-        let kind = Kind::Tcp(stream);
-        Self { kind, deadline }
+    pub(crate) fn over(stream: TcpStream, deadline: Instant) -> Self {
+        Self::new(Kind::Tcp(stream), deadline)
+    }
+
+    fn new(kind: Kind, deadline: Instant) -> Self {
+        Self {
+            kind,
+            deadline,
+            patience: remaining(deadline).unwrap_or_default(),
+        }
     }
 
     /// Sets the deadline of what follows.
-    pub(crate) const fn until(&mut self, deadline: Instant) {
-        self.deadline = deadline;
+    pub(crate) fn until(&mut self, deadline: Instant) {
+        (self.deadline, self.patience) = (deadline, remaining(deadline).unwrap_or_default());
     }
 
     /// Whether the other side has neither closed it nor sent anything.
@@ -87,13 +98,16 @@ impl Socket {
 impl Read for Socket {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let timeout = remaining(self.deadline)?;
-        match &mut self.kind {
+        let bytes = match &mut self.kind {
             Kind::Tcp(stream) => {
                 stream.set_read_timeout(Some(timeout))?;
-                stream.read(buffer)
+                stream.read(buffer)?
             }
-            Kind::Simulated(it) => simulation().receive(it.0, buffer, timeout),
-        }
+            Kind::Simulated(it) => simulation().receive(it.0, buffer, timeout)?,
+        };
+        let earned = TIME_FOR_A_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
+        self.deadline = (self.deadline + earned).min(system::now() + self.patience);
+        Ok(bytes)
     }
 }
 

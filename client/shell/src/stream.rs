@@ -64,7 +64,7 @@ impl Stream {
     }
 
     /// Sets the deadline of what follows.
-    pub(crate) const fn until(&mut self, deadline: Instant) -> &mut Self {
+    pub(crate) fn until(&mut self, deadline: Instant) -> &mut Self {
         self.socket.until(deadline);
         self
     }

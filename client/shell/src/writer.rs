@@ -1,7 +1,8 @@
 //! Records for one topic, batched per partition, sent to the leaders.
 //!
-//! Records wait until there are [`WINDOW_BYTES`] of them, or until a flush. Then all leaders get theirs at once. A partition has
-//! one batch under way, so a refusal can not change the order. With sequence numbers its leader sees to that, and it has five.
+//! Records wait until they fill a window, or until a flush. Then all leaders get theirs at once. A leader has one request under
+//! way, so a refusal can not change the order, and a lost connection leaves little in doubt. With sequence numbers the leader
+//! sees to both, and each partition has five batches under way.
 
 mod queue;
 mod sending;
@@ -22,7 +23,7 @@ use crate::client::{Client, no_such_partition};
 use crate::error::{ClientError, ClientResult};
 use crate::partitioner::Partitioner;
 use crate::retry::Retry;
-use crate::system::now_ms;
+use crate::system::{self, now_ms};
 
 /// Batches under way to one topic.
 #[derive(Debug)]
@@ -33,6 +34,8 @@ pub struct Writer<'a> {
     queues: BTreeMap<PartitionIndex, Queue>,
     /// Of the records since the last flush.
     pending_bytes: usize,
+    /// The most that waits: what the last flush would have written in a quarter of the timeout.
+    window_bytes: usize,
     /// Of the records without a key that the present partition has got.
     keyless_bytes: usize,
     /// A few records are not worth the two requests for this.
@@ -65,8 +68,8 @@ pub struct WriteOptions {
     pub headers: Vec<KeyValue>,
     /// Where all records go; without it the key's hash decides, and records without a key take turns.
     pub partition: Option<PartitionIndex>,
-    /// With `acks=all`, many records get sequence numbers. Brokers remember such a producer for a day, so it is not for a
-    /// caller that makes many writers.
+    /// With `acks=all`, the records after the first flush get sequence numbers. Brokers remember such a producer for a day, so
+    /// it is not for a caller that makes many writers.
     pub is_idempotent: bool,
 }
 
@@ -122,6 +125,7 @@ impl<'a> Writer<'a> {
             partitioner: Partitioner::new(count, seed),
             queues: BTreeMap::new(),
             pending_bytes: 0,
+            window_bytes: SMALL_BATCH_BYTES,
             keyless_bytes: 0,
             bulk: None,
             learned_batch_bytes: usize::MAX,
@@ -181,10 +185,13 @@ impl<'a> Writer<'a> {
         let (key, value) = (record.key, record.value);
         let size = size_bound(key, value, headers(&self.options, record.headers));
         let has_no_room = |used: usize, most: usize| used > 0 && used + size > most;
-        if has_no_room(self.pending_bytes, SMALL_BATCH_BYTES) {
+        let has_flushed = self.pending_bytes == 0 && !self.queues.is_empty();
+        if has_no_room(self.pending_bytes, SMALL_BATCH_BYTES)
+            || (has_flushed && self.options.is_idempotent)
+        {
             self.begin_bulk()?;
         }
-        if has_no_room(self.pending_bytes, WINDOW_BYTES) {
+        if has_no_room(self.pending_bytes, self.window_bytes) {
             self.flush()?;
         }
         if key.is_none() && has_no_room(self.keyless_bytes, SMALL_BATCH_BYTES) {
@@ -224,8 +231,13 @@ impl<'a> Writer<'a> {
         }
         self.queues.values_mut().try_for_each(Queue::close)?;
         self.move_on();
+        let (began, bytes) = (system::now(), self.pending_bytes as u128);
         let sent = self.send_all();
         sent.inspect_err(|error| self.failure = Some(error.clone()))?;
+        let (aim, took) = (self.client.timeout() / 4, system::since(began));
+        self.window_bytes = usize::try_from(bytes * aim.as_nanos() / took.as_nanos().max(1))
+            .unwrap_or(usize::MAX)
+            .clamp(SMALL_BATCH_BYTES, MAX_WINDOW_BYTES);
         self.pending_bytes = 0;
         Ok(())
     }
@@ -331,7 +343,7 @@ const fn codec(compression: CompressionArg) -> Codec {
 }
 
 /// The most that waits to be written, unless it is one record.
-const WINDOW_BYTES: usize = 8 << 20;
+const MAX_WINDOW_BYTES: usize = 8 << 20;
 /// The most that one request has, unless it is one record. It is the default of Kafka's `max.request.size`.
 const REQUEST_BYTES: usize = 1 << 20;
 /// The most that a batch has while the limit of the topic is not known.

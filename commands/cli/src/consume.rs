@@ -60,6 +60,8 @@ fn consume(
         };
         return worker.run(group, globals.timeout);
     }
+    let topic = client.topic(&args.topic, IfMissing::Fail)?;
+    client.keep_to(&topic);
     let mut consumer = Consumer {
         args,
         client,
@@ -141,7 +143,6 @@ impl Consumer<'_> {
     }
 
     fn join_as(&mut self, member: &mut Member) -> ClientResult<()> {
-        self.client.topic(&self.args.topic, IfMissing::Fail)?;
         let partitions = member.join(self.client)?;
         // Among them may be new ones.
         self.client.forget_topic(&self.args.topic);
@@ -195,7 +196,8 @@ impl Consumer<'_> {
         let offsets: BTreeMap<_, _> = changed
             .map(|(index, position)| (*index, position.next))
             .into_btree();
-        if offsets.is_empty() {
+        // A commit names no id, so the group would skip the first records of another topic with this name.
+        if offsets.is_empty() || self.client.is_replaced(&self.args.topic) {
             return Ok(Standing::Member);
         }
         let standing = member.commit(self.client, &offsets)?;
@@ -443,7 +445,9 @@ impl Consumer<'_> {
             // Reading twice does no harm: any broken connection may be tried again.
             let is_broken = matches!(
                 error,
-                ClientError::Connect { .. } | ClientError::Lost { .. }
+                ClientError::Connect { .. }
+                    | ClientError::Lost { .. }
+                    | ClientError::TimedOut { .. }
             );
             if !is_broken && !error.is_transient() {
                 return Err(error);
@@ -510,8 +514,8 @@ const PARTITION_BYTES: i32 = 1 << 20;
 const ROUND_BYTES: i32 = 32 << 20;
 /// After a round with so much, no leader is asked to wait.
 const BEHIND_BYTES: usize = 256 << 10;
-/// Far above `max.message.bytes` of any sane topic, far below a machine's memory.
+/// Far above `max.message.bytes` of any sane topic, far below a machine's memory. A topic's own codec can reach any ratio.
 pub(crate) const DECOMPRESS_LIMITS: DecompressLimits = DecompressLimits {
     max_bytes: 256 << 20,
-    max_ratio: 1_024,
+    max_ratio: usize::MAX,
 };

@@ -41,7 +41,7 @@ const MAX_PAGE_BYTES: usize = 2 << 20;
 /// Of a batch that any number of reads decompress at once.
 const USUAL_BATCH: DecompressLimits = DecompressLimits {
     max_bytes: 2 << 20,
-    max_ratio: 1_024,
+    max_ratio: usize::MAX,
 };
 /// Of one for which they take turns.
 const LARGE_BATCH: DecompressLimits = DecompressLimits {

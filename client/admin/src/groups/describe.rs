@@ -1,6 +1,6 @@
 //! State, members and lag of a group.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use chronik_client::shape::Shape;
 use chronik_client::{
@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::progress::{Behind, Progress};
 use super::{
     Committed, Stored, Tasks, Unfinished, batches, checked, committed, if_served, is_of_no_group,
-    list, shared, streams,
+    shared, streams,
 };
 use crate::brokers::{Brokers, Leaders, leaders_of};
 
@@ -114,13 +114,10 @@ pub fn describe(client: &mut Client, name: &str) -> ClientResult<Group> {
 /// As [`describe`].
 pub fn describe_all(client: &mut Client, names: &[String]) -> ClientResult<Vec<Group>> {
     let (mut brokers, mut found) = (Brokers::default(), Vec::new());
-    let mut listed = ask_listed(client, names)?;
+    let mut together = ask_together(client, names)?;
     for name in names {
-        found.push(
-            listed
-                .remove(name)
-                .map_or_else(|| ask_alone(client, name), Ok)?,
-        );
+        let group = together.remove(name);
+        found.push(group.map_or_else(|| ask_alone(client, name), Ok)?);
     }
     let leaders = leaders(client, found.iter().flat_map(|it| &it.1))?;
     let logs = brokers.logs_with_retries(client, &leaders);
@@ -154,17 +151,13 @@ pub fn describe_all(client: &mut Client, names: &[String]) -> ClientResult<Vec<G
 /// A group without its partitions, and these without their logs.
 type Found = (Group, Vec<(Position, Progress)>);
 
-/// Those of several groups that a coordinator lists and describes without an error.
-fn ask_listed(client: &mut Client, names: &[String]) -> ClientResult<BTreeMap<String, Found>> {
-    let wanted: BTreeSet<_> = names.iter().into_btree();
-    let listed = (wanted.len() > 1).then(|| list(client, &[]).ok());
-    let mut listed = listed.flatten().unwrap_or_default();
-    listed.retain(|it| wanted.contains(&it.group) && !it.is_share());
+/// Those of several groups that their coordinators describe together.
+fn ask_together(client: &mut Client, names: &[String]) -> ClientResult<BTreeMap<String, Found>> {
     let (brokers, mut found) = (&mut Brokers::default(), BTreeMap::new());
-    for batch in batches::of(&mut listed) {
-        let groups = batches::members(client, brokers, &Vec::from_iter(batch));
-        let mut offsets = batches::offsets(client, brokers, batch);
-        for group in groups.into_iter().flatten() {
+    for batch in batches::named(client, names) {
+        let groups = batches::find(client, brokers, &batch);
+        let mut offsets = batches::offsets(client, brokers, &batch);
+        for group in groups {
             if let Some((name, offsets)) = offsets.remove_entry(&group.group) {
                 let positions = positions(&group, &checked(&name, offsets)?);
                 found.insert(name, (group, positions));

@@ -11,6 +11,7 @@ use chronik_model::{IntoBTree, PartitionIndex};
 use chronik_protocol::share::DescribeShareGroupOffsetsRequest;
 use serde::Serialize;
 
+use super::batches::Batch;
 use super::progress::{Behind, Progress};
 use super::{ListedGroup, batches, shared};
 use crate::brokers::{Brokers, Leaders, Logs};
@@ -106,9 +107,13 @@ impl Lookup<'_> {
         }
         let mut told = self.of_consumers(batch);
         let active = (batch.iter()).filter(|it| it.state.as_deref() != Some("Empty"));
-        let active = Vec::from_iter(active);
-        let Some(groups) = batches::members(self.client, &mut self.brokers, &active) else {
-            told.retain(|id, _| !active.iter().any(|it| it.group == *id));
+        let active = Batch(
+            batch[0].coordinator,
+            active.map(|it| it.group.clone()).collect(),
+        );
+        let r#type = batch[0].r#type.as_deref();
+        let Some(groups) = batches::members(self.client, &mut self.brokers, r#type, &active) else {
+            told.retain(|id, _| !active.1.contains(id));
             return told;
         };
         for group in groups {
@@ -125,7 +130,8 @@ impl Lookup<'_> {
 
     fn of_consumers(&mut self, batch: &[ListedGroup]) -> Told {
         let mut told = Told::new();
-        for (group, offsets) in batches::offsets(self.client, &mut self.brokers, batch) {
+        for (group, offsets) in batches::offsets(self.client, &mut self.brokers, &Batch::of(batch))
+        {
             let offsets = offsets.iter().filter_map(|it| {
                 Some((
                     self.name_of(&it.topic, it.partition)?,

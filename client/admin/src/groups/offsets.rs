@@ -110,7 +110,7 @@ impl Readers {
         for batch in batches::of(&mut all) {
             let mut told = match batch[0].is_share() {
                 true => BTreeMap::new(),
-                false => batches::offsets(client, brokers, batch),
+                false => batches::offsets(client, brokers, &batches::Batch::of(batch)),
             };
             for listed in batch {
                 let offsets = match told.remove(&listed.group) {

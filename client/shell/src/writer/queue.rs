@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt::Display;
+use std::time::Instant;
 
 use bytes::Bytes;
 use chronik_model::batch::{BatchBuilder, BatchSpec, Header, batches, records};
@@ -22,8 +23,8 @@ pub(super) struct Queue {
     /// With the numbers of its records.
     open: Option<(BatchBuilder, Vec<u64>)>,
     next_sequence: i32,
-    /// A leader takes any sequence number from a producer that it does not know.
-    pub(super) is_known_to_leader: bool,
+    /// When its last batch was written.
+    pub(super) confirmed: Option<Instant>,
 }
 
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! Sends the closed batches of a [`Writer`] in rounds, and again while leaders move.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use bytes::Bytes;
 use chronik_client_core::calls::{self, PartitionName, PartitionProduceResponse};
@@ -12,9 +13,12 @@ use crate::args::Acks;
 use crate::connection::InFlight;
 use crate::error::{ClientError, ClientResult, check};
 use crate::retry::Retry;
+use crate::system;
 
 /// A leader recognises the last so many batches of a producer when they come again.
 const REMEMBERED_BATCHES: usize = 5;
+/// After this time a leader may have forgotten the producer. It then takes any sequence number, also one behind a refused batch.
+const SURELY_KNOWN: Duration = Duration::from_millis(500);
 
 /// The batches of one Produce. No partition has two.
 type Request = Vec<(PartitionName, Bytes)>;
@@ -25,8 +29,12 @@ impl Writer<'_> {
     pub(super) fn send_all(&mut self) -> ClientResult<()> {
         let mut retry = None;
         while self.queues.values().any(|it| !it.closed.is_empty()) {
-            let Some(failure) = self.send_round()? else {
+            let written = self.written.len();
+            let failure = self.send_round()?;
+            if self.written.len() > written {
                 retry = None;
+            }
+            let Some(failure) = failure else {
                 continue;
             };
             self.client.forget_topic(&self.topic);
@@ -78,7 +86,8 @@ impl Writer<'_> {
         let mut turns: BTreeMap<(usize, NodeId), Request> = BTreeMap::new();
         for (index, queue) in self.queues.iter().filter(|it| !it.1.closed.is_empty()) {
             let leader = self.client.leader(&self.topic, *index)?;
-            let most = match has_sequences && queue.is_known_to_leader {
+            let is_known = (queue.confirmed).is_some_and(|at| system::since(at) < SURELY_KNOWN);
+            let most = match has_sequences && is_known {
                 true => REMEMBERED_BATCHES,
                 false => 1,
             };
@@ -118,9 +127,12 @@ impl Writer<'_> {
             let sent = calls.map(|(target, call)| self.client.send(target, call.request()));
             return sent.map(|it| it.map(|()| None)).collect();
         }
-        let responses = self
-            .client
-            .call_all(&Vec::from_iter(calls), InFlight::WRITES);
+        // A broker drops requests that have waited in its socket for long (rule J32), and these could not be sent again.
+        let most = InFlight {
+            requests: self.producer().map_or(1, |_| InFlight::WRITES.requests),
+            ..InFlight::WRITES
+        };
+        let responses = self.client.call_all(&Vec::from_iter(calls), most);
         responses.into_iter().map(|it| it.map(Some)).collect()
     }
 
@@ -128,7 +140,7 @@ impl Writer<'_> {
     fn confirm(&mut self, index: PartitionIndex, base_offset: Option<i64>) {
         let queue = self.queues.get_mut(&index).expect("its batch was sent");
         let batch = queue.closed.pop_front().expect("a batch has one answer");
-        queue.is_known_to_leader = true;
+        queue.confirmed = Some(system::now());
         self.written.push(Written {
             topic: self.topic.to_string(),
             partition: index.0,

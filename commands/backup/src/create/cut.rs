@@ -148,7 +148,10 @@ impl<'a> Cut<'a> {
         cluster.note_topics(&all);
         spare.note_topics(&all);
         let registry_topic = &before_ends();
-        let (topics, unselected) = select(args, &all, registry_topic, &mut notes)?;
+        let (mut topics, mut unselected) = select(args, &all, registry_topic, &mut notes)?;
+        if args.allow_denied || args.allow_missing {
+            unselected.extend(take_denied(spare, &mut topics, &mut omissions)?);
+        }
         let beside = || {
             groups.add_states(spare, states);
             overview.map(|_| read_settings(spare, &topics))
@@ -310,4 +313,22 @@ fn extents(
     };
     let of_topic = |ends: Vec<_>| ends.into_iter().map(&mut extent).collect();
     ends.into_iter().map(of_topic).collect()
+}
+
+/// Takes out the topics whose settings the user may not read, and returns their names.
+fn take_denied(
+    cluster: &mut Cluster,
+    topics: &mut Vec<Topic>,
+    omissions: &mut Omissions<'_>,
+) -> Result<Vec<String>, CommandError> {
+    let owners = Vec::from_iter(topics.iter().map(|it| Owner::Topic(&it.name)));
+    let mut denied = Vec::new();
+    for (topic, settings) in topics.iter().zip(cluster.settings_of_each(&owners)) {
+        if let Some(error) = settings.err().filter(is_denial) {
+            omissions.denied(format!("the snapshot lacks topic {}: {error}", topic.name))?;
+            denied.push(topic.name.to_string());
+        }
+    }
+    topics.retain(|it| !denied.iter().any(|name| name == it.name.as_str()));
+    Ok(denied)
 }

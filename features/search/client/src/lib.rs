@@ -124,6 +124,7 @@ impl<'a> ClusterLogs<'a> {
     /// Notes the leaders of a topic, for a search that needs no other.
     pub fn learn_topic(&mut self, topic: chronik_client::Topic) -> Topic {
         self.learn_leaders(&topic);
+        self.client.keep_to(&topic);
         Topic {
             partitions: topic.partitions.len(),
             name: topic.name,
@@ -428,6 +429,10 @@ fn leader_in(leaders: &Leaders, topic: &TopicName, partition: PartitionIndex) ->
 fn refusal(code: i16) -> Trouble {
     let why = ClientError::refused("read it", code, None).to_string();
     match is_transient(code) {
+        // Or the node has not heard of it yet.
+        _ if code == ErrorCode::UnknownTopicId.code() => {
+            Trouble::Passing("its topic was deleted meanwhile".to_owned())
+        }
         true => Trouble::Passing(why),
         false if code == ErrorCode::TopicAuthorizationFailed.code() => Trouble::Denied(why),
         false => Trouble::Lasting(why),

@@ -1,0 +1,93 @@
+"""Commands that read or write a topic, while it changes under them."""
+
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+
+from support import wire
+from support.admin import committed, create_topic, delete_topic, set_config
+from support.commands import command, command_line, output_of
+from support.deadline import PATIENCE_S, wait_until
+from support.harness import SMALL, Broker, ChronikBroker
+from support.meter import Meter
+from support.serving import enter, serve
+
+pytestmark = [pytest.mark.chronik_only, pytest.mark.own_hardware]
+
+FORGETFUL = {"producer.id.expiration.ms": "1000", "producer.id.expiration.check.interval.ms": "100"}
+
+
+@pytest.fixture
+def meter(request: pytest.FixtureRequest, tmp_path: Path) -> Meter:
+    broker = ChronikBroker(tmp_path / "broker", SMALL | FORGETFUL | {"group.initial.rebalance.delay.ms": "0"})
+    meter = enter(request, Meter(broker))
+    serve(request, broker)
+    return meter
+
+
+def fill(at: str, word: str) -> None:
+    create_topic(at, "t")
+    output_of(at, "produce", "t", *(f"{word}-{it}" for it in range(30)))
+
+
+def replace_after(meter: Meter, api_key: int) -> None:
+    """The first response of this API is held back until a new topic has the name `t`."""
+    keys = {api_key}
+
+    def replace(_broker: Broker, key: int) -> bool:
+        if key in keys:
+            keys.clear()
+            delete_topic(meter.bootstrap, "t")
+            fill(meter.bootstrap, "second")
+        return False
+
+    fill(meter.bootstrap, "first")
+    meter.loses = replace
+
+
+@pytest.mark.parametrize("words", ["consume t -b -e", "search t", "table export t out"])
+def test_a_reader_does_not_go_on_in_another_topic_of_the_same_name(meter: Meter, tmp_path: Path, words: str):
+    replace_after(meter, wire.LIST_OFFSETS)
+    done = command(meter.bootstrap, *words.split(), cwd=tmp_path)
+    assert done.returncode != 0 and "deleted" in done.stderr and "second" not in done.stdout, done
+
+
+def test_a_group_commits_no_position_to_another_topic_of_the_same_name(meter: Meter):
+    replace_after(meter, wire.FETCH)
+    printed = output_of(meter.bootstrap, "consume", "t", "-b", "-n", 20, "--group", "g", "-f", "value")
+    assert printed.split() == [f"first-{it}" for it in range(20)]
+    assert not committed(meter.bootstrap, "g")
+
+
+def test_a_producer_that_is_forgotten_leaves_no_hole_behind_a_refused_batch(meter: Meter, tmp_path: Path):
+    at, lines = meter.bootstrap, [f"{it:0>1000}" for it in range(4_000)]
+    stored = lambda: output_of(at, "consume", "t", "-b", "-e", "-f", "value").split()
+    create_topic(at, "t")
+    with subprocess.Popen(command_line(at, "produce", "t"), stdin=subprocess.PIPE, text=True) as producer:
+        assert producer.stdin is not None
+        print(*lines[:1_000], sep="\n", file=producer.stdin, flush=True)
+        wait_until("the first lines", PATIENCE_S, lambda: len(stored()) == 1_000)
+        set_config(at, "t", {"max.message.bytes": "800000"})
+        time.sleep(2)
+        producer.communicate("\n".join(lines[1_000:]), PATIENCE_S)
+    assert (producer.returncode, stored()) == (0, lines)
+
+
+def test_a_stream_of_single_lines_repeats_one_whose_response_is_lost(meter: Meter):
+    at, seen = meter.bootstrap, list[int]()
+    meter.loses = lambda _broker, key: key == wire.PRODUCE and not seen.append(key) and len(seen) == 2
+    create_topic(at, "t")
+    with subprocess.Popen(command_line(at, "produce", "t"), stdin=subprocess.PIPE, text=True) as producer:
+        print("first", file=producer.stdin, flush=True)
+        wait_until("the first line", PATIENCE_S, lambda: seen)
+        producer.communicate("second\n", PATIENCE_S)
+    assert (producer.returncode, len(seen)) == (0, 3)
+    assert output_of(at, "consume", "t", "-b", "-e", "-f", "value").split() == ["first", "second"]
+
+
+def test_consume_reads_what_the_topic_has_compressed_many_thousandfold(meter: Meter):
+    create_topic(meter.bootstrap, "t", 1, {"compression.type": "zstd", "max.message.bytes": "20000000"})
+    output_of(meter.bootstrap, "produce", "t", input=(line := "a" * 8_000_000 + "\n"))
+    assert output_of(meter.bootstrap, "consume", "t", "-b", "-e", "-f", "value") == line
