@@ -104,7 +104,7 @@ def test_many_groups_are_described_together_as_each_alone(cluster: Cluster):
 def test_groups_are_described_without_a_node_that_has_none_of_them(cluster: Cluster):
     with Meter(*cluster.nodes) as meter:
         at = meter.bootstrap
-        cluster.start(CALM | {"offsets.topic.num.partitions": "1"}).create_topic("t")
+        cluster.start(CALM | {"offsets.topic.num.partitions": "1"}).create_topic("t", 1)
         for name in "ab":
             output_of(at, "group", "reset-offsets", name, "--topic", "t", "--to-offset", 0, "--execute")
         needed = {cluster.leader(it).node_id for it in ("t", "__consumer_offsets")}

@@ -16,7 +16,7 @@ from support.serving import enter, serve
 
 pytestmark = [pytest.mark.chronik_only, pytest.mark.own_hardware]
 
-FORGETFUL = {"producer.id.expiration.ms": "1000", "producer.id.expiration.check.interval.ms": "100"}
+FORGETFUL = {"producer.id.expiration.ms": "1000"}
 
 
 @pytest.fixture
@@ -47,7 +47,7 @@ def replace_after(meter: Meter, api_key: int) -> None:
     meter.loses = replace
 
 
-@pytest.mark.parametrize("words", ["consume t -b -e", "search t", "table export t out"])
+@pytest.mark.parametrize("words", ["consume t -b -e", "search t 7", "table export t out"])
 def test_a_reader_does_not_go_on_in_another_topic_of_the_same_name(meter: Meter, tmp_path: Path, words: str):
     replace_after(meter, wire.LIST_OFFSETS)
     done = command(meter.bootstrap, *words.split(), cwd=tmp_path)

@@ -32,6 +32,8 @@ class Bucket(FakeS3):
         super().__init__()
         self.RequestHandlerClass = Delaying
         self.chance = random.Random(0)
+        # The most that an answer has come later than its delay says, through the real server or this process.
+        self.latest_s = 0.0
 
     def server_bind(self) -> None:
         # Without the search for the name of this address.
@@ -84,6 +86,7 @@ class Delaying(Handler):
         due = time.monotonic() + MEDIAN_S.get(request.operation, 0) * self.server.chance.lognormvariate(0, SIGMA)
         answer = self._pass_on(request) if self.server.real_port else super().serve(request)
         time.sleep(max(0, due - time.monotonic()))
+        self.server.latest_s = max(self.server.latest_s, time.monotonic() - due)
         return answer
 
     @cached_property

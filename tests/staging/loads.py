@@ -6,9 +6,10 @@ import struct
 import time
 from collections.abc import Iterable
 from contextlib import ExitStack, closing
+from functools import partial
 from typing import Any, NamedTuple, Self
 
-from confluent_kafka import KafkaError, Message, Producer, TopicPartition
+from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
 from staging.network import RACKS
 from staging.racks import Racks
@@ -28,7 +29,7 @@ class Timed(NamedTuple):
 
 
 class Load:
-    """A producer and a consumer in each rack. Each producer writes to all partitions, and each record is read once."""
+    """A producer in each rack, and a consumer of each group. Each producer writes to all partitions."""
 
     def __init__(
         self,
@@ -38,10 +39,11 @@ class Load:
         bytes_per_s: float,
         batch_records: int = 4,
         record_bytes: int = RECORD_BYTES,
+        groups: int = 1,
     ):
         self.acked: list[Timed] = []
         self.read: list[Timed] = []
-        self.record_bytes = record_bytes
+        self.record_bytes, self._groups = record_bytes, groups
         self._racks, self._topic, self._partitions, self._batch_records = racks, topic, partitions, batch_records
         self._interval_s = batch_records * record_bytes / bytes_per_s
         self._filling = os.urandom(record_bytes - SENT_AT.size)
@@ -60,13 +62,14 @@ class Load:
         return self
 
     def __exit__(self, error_type: object, *_error: object) -> None:
-        """Each record must have been acknowledged and read."""
+        """Each record must have been acknowledged, and read once by each group."""
         with self._stack:
             self._sending.close()
             if error_type is None:
                 assert not any(it.flush(PATIENCE_S) for it in self._producers) and not self._errors, self._errors[:3]
-                wait_until("the last records", PATIENCE_S, lambda: len(self.read) >= len(self.acked))
-                assert sorted(it.sent_at for it in self.read) == sorted(it.sent_at for it in self.acked)
+                expected = sorted(it.sent_at for it in self.acked * self._groups)
+                wait_until("the last records", PATIENCE_S, lambda: len(self.read) >= len(expected))
+                assert sorted(it.sent_at for it in self.read) == expected
 
     @property
     def acked_bytes(self) -> int:
@@ -78,16 +81,17 @@ class Load:
         with self._racks.inside(rack):
             batches = {"batch.num.messages": self._batch_records, "linger.ms": 1_000}
             self._producers.append(Producer(config | batches | {"socket.nagle.disable": True}))
-            reader = consumer(self._racks.bootstrap, **config, client_rack=rack, enable_partition_eof=False)
+            config |= {"client.rack": rack, "enable.partition.eof": False}
+            readers = [consumer(self._racks.bootstrap, **config) for _ in range(self._groups)]
         self._producers[-1].list_topics(self._topic, PATIENCE_S)
-        stack.enter_context(closing(reader)).assign([TopicPartition(self._topic, it, 0) for it in partitions])
+        for reader in readers:
+            stack.enter_context(closing(reader)).assign([TopicPartition(self._topic, it, 0) for it in partitions])
+            stack.enter_context(Working(partial(self._read, reader)))
 
-        def read() -> None:
-            if (message := reader.poll(0.1)) is not None:
-                assert not message.error(), message.error()
-                self.read.append(_timed(message))
-
-        stack.enter_context(Working(read))
+    def _read(self, reader: Consumer) -> None:
+        if (message := reader.poll(0.1)) is not None:
+            assert not message.error(), message.error()
+            self.read.append(_timed(message))
 
     def _send(self) -> None:
         if time.monotonic() < self._began + self._batches * self._interval_s:

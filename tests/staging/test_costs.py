@@ -1,7 +1,7 @@
 """The bytes between racks, and what staging costs in requests, time, CPU and memory.
 
 Three nodes take 30 MB/s, with their data in memory and SeaweedFS behind the delays of S3. CHRONIK_STAGING_MB names
-another rate. Only the bytes are judged.
+another rate. Only the bytes and the requests are judged.
 """
 
 import os
@@ -26,7 +26,8 @@ from support.serving import in_memory
 pytestmark = [pytest.mark.alone, pytest.mark.root, pytest.mark.chronik_only]
 
 BYTES_PER_S = float(os.environ.get("CHRONIK_STAGING_MB", 30)) * 1e6
-PARTITIONS = 12
+MOST_CROSSED = {"64 KiB": 0.015, "1 MB": 0.001}
+MOST_FOR_A_GIB = {"PUT": 550, "GET": 1_100}
 WARM_S, COUNTED_S, BESIDE_S = 6, 12, 6
 # Records in a batch.
 BATCHES = {"64 KiB": 4, "1 MB": 62}
@@ -34,9 +35,19 @@ SETTINGS = BY_ADDRESS | QUICK_RETENTION
 SETTINGS |= {"replica.selector.class": "org.apache.kafka.common.replica.RackAwareReplicaSelector"}
 
 
+class Shape(NamedTuple):
+    batch: str = "64 KiB"
+    partitions: int = 12
+    groups: int = 1
+
+    def __str__(self) -> str:
+        return f"batches of {self.batch}, {self.partitions} partitions, read {self.groups} times"
+
+
 class Figures(NamedTuple):
     # The payload of TCP between racks, as a part of the records' bytes.
     crossed: float
+    for_a_gib: dict[str, float]
     cpu_ms_per_mb: float
     peak_mib: float
     beside_ms: float
@@ -53,25 +64,27 @@ def bucket(request: pytest.FixtureRequest, network: Network) -> Bucket:
 @pytest.fixture(scope="module")
 def direct(request: pytest.FixtureRequest, network: Network, bucket: Bucket) -> Figures:
     """With consumers that read from followers."""
-    return measure(start(request, network, bucket, {}), network, bucket, BATCHES["64 KiB"])
+    return measure(start(request, network, bucket, {}), network, bucket, Shape())
 
 
-def start(request: pytest.FixtureRequest, network: Network, bucket: Bucket, config: dict[str, str]) -> Racks:
+def start(
+    request: pytest.FixtureRequest, network: Network, bucket: Bucket, config: dict[str, str], partitions: int = 12
+) -> Racks:
     racks = new_racks(request, SETTINGS | bucket.settings(), network, root=in_memory(request)).start()
-    racks.create_on("t", in_turn(PARTITIONS), SHORT | config)
+    racks.create_on("t", in_turn(partitions), SHORT | config)
     racks.create_on("beside", in_turn(3), {})
     return racks
 
 
-def measure(racks: Racks, network: Network, bucket: Bucket, batch_records: int) -> Figures:
+def measure(racks: Racks, network: Network, bucket: Bucket, shape: Shape) -> Figures:
     """Stops the nodes."""
 
     def so_far() -> Counter[str]:
         counts = {"cpu": sum(cpu_seconds(it.pid) for it in racks.nodes), "bytes": load.acked_bytes}
-        return Counter(counts | network.carried()._asdict() | {it: bucket.count(it) for it in ("PUT", "GET")})
+        return Counter(counts | network.carried()._asdict() | {it: bucket.count(it) for it in MOST_FOR_A_GIB})
 
-    at_first = network.carried()
-    with Load(racks, "t", PARTITIONS, BYTES_PER_S, batch_records) as load:
+    at_first, bucket.latest_s = network.carried(), 0
+    with Load(racks, "t", shape.partitions, BYTES_PER_S, BATCHES[shape.batch], groups=shape.groups) as load:
         time.sleep(WARM_S)
         with racks.counting() as listeners:
             before, since = so_far(), time.monotonic()
@@ -86,18 +99,21 @@ def measure(racks: Racks, network: Network, bucket: Bucket, batch_records: int) 
     reported = sum(total[it] for it in ("produced", "replicated", "consumed")) / carried
     racks.stop()
     size, rate = used["bytes"], used["bytes"] / (until - since)
+    for_a_gib = {it: used[it] * 2**30 / size for it in MOST_FOR_A_GIB}
     at_listeners = ", ".join(f"{kind} {count / size:.3%}" for kind, count in sorted(listeners.items()))
     told = (
         f"{rate / 1e6:.1f} MB/s; {used['payload_bytes'] / size:.3%} between racks ({at_listeners}),"
         f" and {used['packets'] * PACKET_HEADER_BYTES / size:.3%} in headers of packets;"
-        f" {used['PUT'] * 2**30 / size:.0f} PUTs and {used['GET'] * 2**30 / size:.0f} GETs for a GiB;"
+        f" {for_a_gib['PUT']:.0f} PUTs and {for_a_gib['GET']:.0f} GETs for a GiB;"
+        f" the bucket was up to {bucket.latest_s * 1e3:.0f} ms later than its delays;"
         f" p99 {percentile_ms(load.acked, since, until):.0f} ms to the acknowledgement,"
         f" {percentile_ms(load.read, since, until):.0f} ms to the consumer;"
         f" direct, with the first seconds: {total['direct'] or 'none'}"
     )
     assert rate > 0.9 * BYTES_PER_S, told
     beside_ms = percentile_ms(beside.acked, ended - BESIDE_S + 1, ended)
-    return Figures(used["payload_bytes"] / size, used["cpu"] * 1e9 / size, peak_mib, beside_ms, reported, told)
+    crossed, cpu_ms_per_mb = used["payload_bytes"] / size, used["cpu"] * 1e9 / size
+    return Figures(crossed, for_a_gib, cpu_ms_per_mb, peak_mib, beside_ms, reported, told)
 
 
 def test_without_staging_each_byte_crosses_racks_almost_three_times(direct: Figures, record_property: Callable):
@@ -110,18 +126,19 @@ def test_cluster_traffic_agrees_with_the_links(direct: Figures, record_property:
     assert direct.reported == pytest.approx(1, abs=0.02)
 
 
-@pytest.mark.parametrize(("batch", "goal"), [("64 KiB", 0.015), ("1 MB", 0.001)])
+@pytest.mark.parametrize("shape", [Shape(), Shape("1 MB"), Shape(partitions=1_000), Shape(groups=3)], ids=str)
 def test_hardly_a_byte_of_a_staged_topic_crosses_racks(
-    request: pytest.FixtureRequest, network: Network, bucket: Bucket, direct: Figures, batch: str, goal: float
+    request: pytest.FixtureRequest, network: Network, bucket: Bucket, direct: Figures, shape: Shape
 ):
-    staged = measure(start(request, network, bucket, STAGED), network, bucket, BATCHES[batch])
+    staged = measure(start(request, network, bucket, STAGED, shape.partitions), network, bucket, shape)
     told = (
         f"{staged.told}; CPU {staged.cpu_ms_per_mb:.1f} ms for a MB (direct {direct.cpu_ms_per_mb:.1f});"
         f" a node's peak {staged.peak_mib:.0f} MiB (direct {direct.peak_mib:.0f});"
         f" p99 of another topic {staged.beside_ms:.1f} ms (direct {direct.beside_ms:.1f})"
     )
-    request.node.user_properties.append((f"staged, batches of {batch}", told))
-    assert staged.crossed <= goal, told
+    request.node.user_properties.append((f"staged, {shape}", told))
+    assert staged.crossed <= MOST_CROSSED[shape.batch], told
+    assert all(staged.for_a_gib[it] <= most for it, most in MOST_FOR_A_GIB.items()), told
 
 
 @pytest.mark.kafka_tools
