@@ -52,7 +52,7 @@ class Bucket(FakeS3):
         self.has_ended.wait()
 
     def unreliable(self, share: float, latest_s: float) -> Fault:
-        """Loses, damages, shortens, refuses or delays about this share of the writes and reads."""
+        """Loses, damages, shortens, refuses or delays about this share of the requests."""
 
         def late(request: Request, serve: Serve) -> Answer:
             self.has_ended.wait(self.chance.uniform(0, latest_s))
@@ -68,6 +68,7 @@ class Bucket(FakeS3):
         damaged = changed(lambda body, at: body[:at] + bytes(it ^ 1 for it in body[at : at + 1]) + body[at + 1 :])
         lost: Fault = lambda _request, _serve: Answer(200, headers=(("ETag", '"1"'),))
         faults = {"PUT": [lost, late, failing], "GET": [damaged, changed(lambda body, at: body[:at]), late, failing]}
+        faults["DELETE"] = [failing]
 
         def choose(request: Request, serve: Serve) -> Answer | None:
             if request.operation in faults and self.chance.random() < share:

@@ -1,6 +1,8 @@
 """Idempotent and transactional producers, compaction, kills, a move and switches, beside an unreliable store."""
 
+import os
 import random
+import time
 from collections.abc import Callable
 from contextlib import ExitStack
 
@@ -24,6 +26,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.kafka_tools, pytest.mark.chronik_onl
 
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0.01"}
 ACCOUNTS, RECORDS = 20, 30
+# The full profile waits so long for the objects that the faults have left.
+IS_FULL, SWEPT_S = os.environ.get("CHRONIK_PROFILE") == "full", 25 * 60
 
 
 class Transactions:
@@ -151,6 +155,11 @@ def test_nothing_is_lost_doubled_torn_or_reordered(request: pytest.FixtureReques
     assert len(read_topic(racks.bootstrap, "accounts", 3)) < balances, "nothing was compacted"
     # What a killed node or a failed request has left goes with the controller's listings, which are ten minutes apart.
     watch("the objects of the calm time to go", lambda: set(bucket.names("staging/")) - earlier, lambda it: not it)
+    if IS_FULL:
+        left, since = bucket.names("staging/"), time.monotonic()
+        assert left, "the faults have left no object"
+        wait_until("all objects to go", SWEPT_S, lambda: not bucket.names("staging/"))
+        record_property("the sweep", f"{len(left)} objects were left, and gone after {time.monotonic() - since:.0f} s")
     racks.stop_and_compare_all(*RACKS, "transfers")
     told = f"{sum(len(it.sent) for it in writers)} records, {sum(it.count for it in ledgers)} transactions"
     record_property("the ledger", f"{told}, {bucket.count('PUT')} PUTs, {bucket.count('GET')} GETs")
