@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chronik_client::{Client, InFlight};
-use chronik_client_core::Target;
-use chronik_client_core::calls::{self, CommittedOffset, CoordinatorKind, wire_group};
+use chronik_client::Client;
+use chronik_client_core::calls::{self, CommittedOffset, wire_group};
 use chronik_model::{IntoBTree, NodeId};
 use chronik_protocol::messages::{ConsumerGroupDescribeRequest, DescribeGroupsRequest};
 
 use super::describe::{of_classic, of_consumer};
 use super::{Group, ListedGroup, streams};
+use crate::AT_ONCE;
 use crate::brokers::Brokers;
 
 /// Only the offsets of so many groups are in memory at once.
@@ -42,12 +42,11 @@ pub(super) fn named(client: &mut Client, names: &[String]) -> Vec<Batch> {
     if names.len() < 2 {
         return Vec::new();
     }
-    let find = |it: &String| calls::find_coordinator(CoordinatorKind::Group, it);
-    let calls = Vec::from_iter(names.iter().map(|it| (Target::Any, find(it))));
     let mut by_node: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for (name, answer) in names.iter().zip(client.call_all(&calls, InFlight::READS)) {
-        if let Ok(Ok((node, _address))) = answer {
-            by_node.entry(node).or_default().push((*name).clone());
+    for some in Vec::from_iter(names).chunks(AT_ONCE) {
+        let found = client.ask_any(&calls::find_coordinators(some));
+        for (group, node) in found.unwrap_or_default() {
+            by_node.entry(node).or_default().push(group);
         }
     }
     let batches = by_node.iter().flat_map(|(node, ids)| {

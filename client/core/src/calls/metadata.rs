@@ -1,6 +1,7 @@
 //! Brokers, topics and coordinators.
 
 use chronik_model::{IntoBTree, LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicName};
+use chronik_protocol::api::Versions;
 use chronik_protocol::messages::create_partitions_request::CreatePartitionsTopic;
 use chronik_protocol::messages::create_topics_request::{CreatableTopic, CreatableTopicConfig};
 use chronik_protocol::messages::metadata_request::MetadataRequestTopic;
@@ -139,6 +140,20 @@ pub fn find_coordinator(
         check(it.error_code, it.error_message.as_deref())?;
         Ok((NodeId(it.node_id.0), address(&it.host, it.port)))
     })
+}
+
+/// Those of these groups that have a coordinator, with it. Brokers know that from Kafka 3.0 on.
+pub fn find_coordinators(
+    groups: &[&String],
+) -> TypedCall<FindCoordinatorRequest, Vec<(String, NodeId)>> {
+    let keys = groups.iter().map(|it| text(it)).collect();
+    let request = FindCoordinatorRequest::default().with_coordinator_keys(keys);
+    let mut call = TypedCall::new(request, |response| {
+        let found = response.coordinators.iter().filter(|it| it.error_code == 0);
+        Vec::from_iter(found.map(|it| (it.key.to_string(), NodeId(it.node_id.0))))
+    });
+    call.versions = Versions { min: 4, max: 4 };
+    call
 }
 
 /// Creates topics, and answers for each by name.
