@@ -12,7 +12,7 @@ from bench_tool.benching import OK, bench
 from support.harness import ChronikBroker
 
 # How every allocation of a Rust program reaches the allocator.
-ALLOCATIONS = re.compile(r"mi_(malloc|zalloc|realloc)(_aligned)?$")
+ALLOCATIONS = re.compile(r"mi_w?(malloc|zalloc|realloc)(_aligned|_small)?$")
 NAME = re.compile(r"c?fn=\((\d+)\)(?: (.+))?")
 DEADLINE_S = 60.0
 

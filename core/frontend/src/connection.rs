@@ -274,6 +274,7 @@ impl Connection {
         self.has_room(limit) && std::mem::take(&mut self.paused)
     }
 
+    #[inline]
     pub(super) fn has_room(&self, limit: usize) -> bool {
         // A backlog of forwarded fetches would be answered whether or not the client reads.
         !(self.barrier && (self.uses_tunnels() || self.awaits_schemas))

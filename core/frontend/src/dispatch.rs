@@ -46,6 +46,7 @@ impl Frontend {
     }
 
     /// Takes a request whose turn it is, or that may be held behind others.
+    #[inline(always)]
     fn begin(&mut self, now: Now, id: ConnectionId, frame: &Bytes, out: &mut Vec<FrontendOutput>) {
         let connection = self.connections.of_request(id);
         if !connection.socket_wait.lets_pass(frame) {

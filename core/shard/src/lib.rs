@@ -501,8 +501,10 @@ impl Shard {
                 self.advance(now, slot, out);
             }
         }
-        for fetch in self.unconfirmed.release(now.mono, &self.replicas) {
-            self.fetch(now, fetch, out);
+        if self.unconfirmed.deadline().is_some() {
+            for fetch in self.unconfirmed.release(now.mono, &self.replicas) {
+                self.fetch(now, fetch, out);
+            }
         }
         if self.tiering.has_transfers() {
             self.with_tiering(now, out, Tiering::settle);

@@ -31,6 +31,28 @@ impl Source<'_> {
         &mut self,
         checks: &TopicChecks<'_>,
         (ticket, acks): (Ticket, Acks),
+        asked: ProducePartition,
+        scratch: &mut Decompressor,
+    ) -> Result<ProducePart, PartResult> {
+        if self.connection.is_introduced || self.staged.get(ticket.part as usize).is_some() {
+            return self.check_staged(checks, (ticket, acks), asked, scratch);
+        }
+        let bytes = asked.records.as_ref().map_or(0, Bytes::len);
+        self.count(checks, (bytes, bytes));
+        checks.check(ticket, acks, asked, scratch)
+    }
+
+    #[inline]
+    fn count(&mut self, checks: &TopicChecks<'_>, bytes: (usize, usize)) {
+        let kind = (checks.topic_id(), RackBytes::Produced);
+        (self.racks).count_batch(self.now, self.connection.origin, kind, bytes);
+    }
+
+    #[cold]
+    fn check_staged(
+        &mut self,
+        checks: &TopicChecks<'_>,
+        (ticket, acks): (Ticket, Acks),
         mut asked: ProducePartition,
         scratch: &mut Decompressor,
     ) -> Result<ProducePart, PartResult> {
@@ -49,8 +71,7 @@ impl Source<'_> {
             );
             staged = Some(joined.map_err(PartResult::Failed)?);
         }
-        let (origin, bytes) = (self.connection.origin, (records.len(), sent_bytes));
-        (self.racks).count_batch(self.now, origin, (topic_id, RackBytes::Produced), bytes);
+        self.count(checks, (records.len(), sent_bytes));
         let Some(staged) = staged else {
             return checks.check(ticket, acks, asked, scratch);
         };
