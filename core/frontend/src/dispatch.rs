@@ -81,7 +81,7 @@ impl Frontend {
     }
 
     /// Handles a request that waits for nothing any more. Quotas come only here, so that each counts once.
-    #[inline]
+    #[inline(always)]
     pub(super) fn serve(
         &mut self,
         now: Now,

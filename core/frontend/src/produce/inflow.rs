@@ -77,12 +77,21 @@ impl Frontend {
         bytes: u64,
         is_forwarded: bool,
     ) -> Option<(InFlight, usize)> {
+        let inflow = &mut self.connections.of_request(id).inflow;
+        inflow.uncounted_bytes += bytes;
+        let is_enough = inflow.uncounted_bytes >= self.env.config.memory.counted_bytes();
+        is_enough.then(|| self.take_uncounted(now, id, is_forwarded))
+    }
+
+    #[inline(never)]
+    fn take_uncounted(
+        &mut self,
+        now: Mono,
+        id: ConnectionId,
+        is_forwarded: bool,
+    ) -> (InFlight, usize) {
         let (connection, env) = (self.connections.of_request(id), &self.env);
         let inflow = &mut connection.inflow;
-        inflow.uncounted_bytes += bytes;
-        if inflow.uncounted_bytes < env.config.memory.counted_bytes() {
-            return None;
-        }
         let new = || Flow::new(Arc::clone(&env.config.memory), env.waiter());
         let flow = inflow.flow.get_or_insert_with(new);
         let in_flight = flow.take(
@@ -95,7 +104,7 @@ impl Frontend {
             self.intake.pause(now, id);
         }
         inflow.counts = inflow.counts.wrapping_add(1);
-        Some((in_flight, inflow.counts))
+        (in_flight, inflow.counts)
     }
 
     /// Ends the pause of a connection if it may go on. Returns whether it is still paused.

@@ -41,7 +41,7 @@ impl LogStore {
     }
 
     /// Dates the segment that has just taken the batch at `offset`. The journal gets the date before the batch.
-    #[inline]
+    #[inline(always)]
     pub(super) fn note_arrival(
         &mut self,
         slot: LogSlot,
@@ -64,6 +64,7 @@ impl LogStore {
         }
     }
 
+    #[cold]
     fn journal_arrival(&mut self, slot: LogSlot, offset: Offset, seen_ms: i64) {
         if self.stores_arrivals && !mutant!(ArrivalNotJournaled) {
             self.held_mut(slot).stores_arrivals = true;
