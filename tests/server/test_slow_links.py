@@ -47,7 +47,7 @@ def test_a_response_that_keeps_coming_does_not_time_out(meter: Meter, tmp_path: 
 
 @pytest.mark.slow
 def test_produce_without_sequence_numbers_waits_for_its_quota(meter: Meter):
-    """The second large request would wait in the socket for over 20 s, and be dropped (rule J32)."""
+    """A large request is throttled for over 20 s, after which rule J32 must not drop the next."""
     output_of(meter.bootstrap, "quota", "set", "--client-id", "chronik-cli", "producer_byte_rate=30000")
     output_of(meter.bootstrap, "produce", "t", "-K", ":", "--acks", 1, input=LINES, timeout_s=150)
     output_of(meter.bootstrap, "quota", "set", "--client-id", "chronik-cli", "producer_byte_rate=1000000000")

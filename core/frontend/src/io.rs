@@ -110,7 +110,7 @@ pub enum CloseReason {
     #[error("its member of a share group was sent to another node, and has not come back")]
     MemberAway,
     /// Every request that was taken in is answered, and its client sends the others again.
-    #[error("its requests would time out before the disks or its quota let them in")]
+    #[error("its requests would time out before the disks take them")]
     Overdue,
     /// Every request of the connection is answered.
     #[error("this node stops")]

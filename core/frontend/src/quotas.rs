@@ -289,8 +289,11 @@ impl Throttles {
         while self.deadline().is_some_and(|at| at <= now.mono)
             && let Some((_, id)) = self.pauses.pop_first()
         {
-            let meter = connections.get(id).and_then(|it| it.meter.as_mut());
-            let meter = meter.expect("a pause ends with its connection");
+            let connection = connections
+                .get(id)
+                .expect("a pause ends with its connection");
+            connection.socket_wait.end_throttle();
+            let meter = connection.meter.as_mut().expect("it has paused it");
             if meter.is_refused {
                 out.push(FrontendOutput::Close(id, CloseReason::ConnectionRate));
             } else {

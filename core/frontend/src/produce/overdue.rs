@@ -62,6 +62,13 @@ impl SocketWait {
         }
     }
 
+    /// A client that is told of a throttle waits by itself, so that time says nothing about its sockets.
+    pub(crate) const fn end_throttle(&mut self) {
+        if matches!(self, Self::Behind { .. }) {
+            *self = Self::None;
+        }
+    }
+
     /// The connection is about to be read. `has_arrived` tells whether its socket holds so many bytes.
     #[inline]
     pub(crate) fn review(&mut self, now: Mono, has_arrived: impl FnOnce(usize) -> bool) {
