@@ -378,7 +378,7 @@ impl Forwarding {
         if !request.is_complete {
             cx.observations.push(Observation::ForwardingFailed);
         } else if let Some(bytes) = request.in_flight {
-            bytes.finish();
+            bytes.finish(cx.now.mono);
         }
         let mut reply = (request.merge)(request.answers);
         if cx.throttles.is_on

@@ -8,6 +8,9 @@
 //! | a connection | 250 ms | That connection is not read. So a slow partition or follower delays its own producers only. |
 //! | the node | 500 ms | Large requests, in [`Line::Turns`](crate::Line::Turns). So many connections add up to no longer a queue. |
 //!
+//! A batch that took longer than that counts in proportion. A disk ends all batches of a commit at once, so a long commit
+//! would otherwise be followed by a longer one.
+//!
 //! Nobody has to know how fast a disk or a link is, or what a batch costs there.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -47,7 +50,9 @@ pub struct InFlight {
     bytes: u64,
     /// The number of the node's period in which they came; `None` if they are forwarded.
     period: Option<u64>,
-    is_finished: bool,
+    came: Mono,
+    /// `None` unless they are finished.
+    took: Option<Duration>,
 }
 
 /// They change under the lock of the [`NodeFlow`].
@@ -118,7 +123,8 @@ impl Flow {
             counts: Arc::clone(&self.counts),
             bytes,
             period: (!is_forwarded).then_some(node.period),
-            is_finished: false,
+            came: now,
+            took: None,
         }
     }
 
@@ -147,8 +153,13 @@ impl Flow {
 
 impl InFlight {
     /// All replicas in sync have the batches.
-    pub fn finish(mut self) {
-        self.is_finished = true;
+    pub fn finish(mut self, now: Mono) {
+        self.took = Some(now.since(self.came));
+    }
+
+    /// How many of the bytes count as finished within such a period.
+    fn finished_in(&self, period: Duration) -> u64 {
+        (self.took).map_or(0, |took| part_in(period, self.bytes, took.max(period)))
     }
 }
 
@@ -156,16 +167,15 @@ impl Drop for InFlight {
     fn drop(&mut self) {
         let (counts, bytes) = (&*self.counts, self.bytes);
         let mut node = counts.memory.flow.lock();
-        let finished_bytes = if self.is_finished { bytes } else { 0 };
         if let Some(period) = self.period {
             let age = usize::try_from(node.period - period).unwrap_or(usize::MAX);
             if let Some(counted) = node.in_flight_bytes.get_mut(age) {
                 *counted -= bytes;
             }
-            node.finished_bytes += finished_bytes;
+            node.finished_bytes += self.finished_in(NODE_PERIOD);
         }
         node.connections -= u64::from(counts.in_flight_bytes.fetch_sub(bytes, Relaxed) == bytes);
-        counts.finished_bytes.fetch_add(finished_bytes, Relaxed);
+        (counts.finished_bytes).fetch_add(self.finished_in(CONNECTION_PERIOD), Relaxed);
         let was_waiting = counts.is_waiting.swap(false, Relaxed);
         drop(node);
         if was_waiting {
@@ -266,8 +276,7 @@ impl Recent {
         if lasted < period {
             return false;
         }
-        let average = u128::from(count - self.count_then) * period.as_nanos() / lasted.as_nanos();
-        self.in_last_period = u64::try_from(average).expect("it is at most the rise");
+        self.in_last_period = part_in(period, count - self.count_then, lasted);
         (self.since, self.count_then) = (now, count);
         true
     }
@@ -275,6 +284,12 @@ impl Recent {
     fn rise(&self, count: u64) -> u64 {
         self.in_last_period.max(count - self.count_then)
     }
+}
+
+/// The bytes that fall into one period, if they are spread evenly over a longer time.
+fn part_in(period: Duration, bytes: u64, longer: Duration) -> u64 {
+    let part = u128::from(bytes) * period.as_nanos() / longer.as_nanos();
+    u64::try_from(part).expect("a part is at most the whole")
 }
 
 #[cfg(test)]

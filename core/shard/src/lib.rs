@@ -509,7 +509,7 @@ impl Shard {
         if self.tiering.has_transfers() {
             self.with_tiering(now, out, Tiering::settle);
         }
-        self.replicas.finish_copied();
+        self.replicas.finish_copied(now.mono);
         self.report_damage(now, out);
         self.report_departure(out);
         if !self.reports.is_empty() {

@@ -78,7 +78,7 @@ impl Node {
                 let producer = &mut self.producers[index];
                 producer.finished_bytes += bytes.bytes;
                 producer.longest = producer.longest.max(self.now.since(came));
-                bytes.finish();
+                bytes.finish(self.now);
             }
         }
     }
@@ -165,4 +165,28 @@ fn j31_refused_batches_make_no_window_larger() {
     let (flow, before) = (Flow::new(Arc::clone(&memory), WAITER), memory.window());
     (0..100).for_each(|_| drop(flow.take(Mono(0), MB, false)));
     assert_eq!(memory.window(), before);
+}
+
+/// The disk takes all that waits as one commit, and the producer sends again while the batches of that commit end.
+#[test]
+fn j31_a_long_commit_is_followed_by_no_longer_one() {
+    const BATCH_BYTES: u64 = 40_000;
+    let mut flow = Flow::new(Memory::new(4 << 30, 1), WAITER);
+    let (mut now, mut commit) = (Mono(0), Vec::new());
+    for _ in 0..100 {
+        let mut next = Vec::new();
+        loop {
+            while flow.has_room(now) {
+                next.push(flow.take(now, BATCH_BYTES, false));
+            }
+            match commit.pop() {
+                Some(bytes) => InFlight::finish(bytes, now),
+                None => break,
+            }
+        }
+        // 2 MB/s.
+        let takes = Duration::from_micros(next.len() as u64 * BATCH_BYTES / 2);
+        assert!(takes < 2 * CONNECTION_PERIOD, "{takes:?} at {now:?}");
+        (now, commit) = (now + takes, next);
+    }
 }

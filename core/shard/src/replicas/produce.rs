@@ -11,7 +11,7 @@ use chronik_messages::{
     ShardReply, error_code,
 };
 use chronik_model::config::Allowance;
-use chronik_model::{ErrorCode, Now, Offset, TopicPartition, mutant};
+use chronik_model::{ErrorCode, Mono, Now, Offset, TopicPartition, mutant};
 use chronik_storage::LogSlot;
 use chronik_storage::log::partition_log::sequenced;
 use chronik_storage::log::producers::{SequenceCheck, SequenceError, Sequenced};
@@ -103,9 +103,9 @@ impl Replicas {
 
     /// Ends the flight of what all replicas in sync have. While write-back is behind, producers wait for that too.
     #[inline]
-    pub(crate) fn finish_copied(&mut self) {
+    pub(crate) fn finish_copied(&mut self, now: Mono) {
         if !self.copied.is_empty() && !self.store.is_write_back_behind() {
-            self.copied.drain(..).for_each(InFlight::finish);
+            self.copied.drain(..).for_each(|bytes| bytes.finish(now));
         }
     }
 
