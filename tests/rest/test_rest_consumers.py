@@ -12,7 +12,7 @@ from confluent_kafka import Consumer, TopicPartition
 from confluent_kafka.admin import NewPartitions
 
 from rest.proxies import PATIENCE_S, SMALL, Instance, Proxy, b64, media, open_port, values, write
-from support.admin import admin, create_topic
+from support.admin import admin, create_topic, delete_topic
 from support.deadline import wait_until
 from support.metrics import scrape
 from support.producing import transactional
@@ -49,6 +49,12 @@ def test_a_batch_that_unpacks_to_much_comes_in_several_answers(proxy: Proxy, boo
     write(bootstrap, topic, *({"value": json.dumps(it)} for it in wanted), **config)
     assert 100 < len(proxy.read(topic)) < 300
     assert values(proxy.consumer(topic, topic).take(800)) == wanted
+
+
+def test_a_record_that_its_topic_has_compressed_highly_is_read(proxy: Proxy, bootstrap: str, topic: str):
+    create_topic(bootstrap, topic, config={"compression.type": "zstd"})
+    write(bootstrap, topic, {"value": json.dumps(wanted := "a" * 900_000)})
+    assert values(proxy.read(topic)) == [wanted]
 
 
 def test_a_read_waits_for_a_record_and_names_what_it_can_not_show(proxy: Proxy, bootstrap: str, topic: str):
@@ -135,6 +141,24 @@ def test_an_assigned_instance_seeks(proxy: Proxy, bootstrap: str, topic: str):
     assert values(instance.take(1)) == [5]
     instance.get("POST /offsets")
     assert instance.committed(topic) == {0: 6}
+
+
+@pytest.mark.parametrize("commits_itself", ["true", "false"])
+def test_an_instance_skips_no_record_of_a_recreated_topic(
+    proxy: Proxy, bootstrap: str, topic: str, commits_itself: str
+):
+    fill(proxy, topic, range(3))
+    instance = proxy.consumer(topic, auto_commit_enable=commits_itself)
+    instance.get("POST /assignments", {"partitions": [place(topic)]})
+    assert values(instance.take(3)) == [0, 1, 2]
+    delete_topic(bootstrap, topic)
+    create_topic(bootstrap, topic)
+    write(bootstrap, topic, *({"value": str(it)} for it in range(10, 15)))
+    for body in (None, {"offsets": [place(topic, offset=2)]}):
+        assert instance.error("POST /offsets", body, says="created anew") == 40903
+    assert values(instance.take(1)) == [10, 11, 12, 13, 14] and instance.committed(topic) == {}
+    instance.get("POST /offsets")
+    assert instance.committed(topic) == {0: 5}
 
 
 def test_an_offset_that_is_gone_is_reset(proxy: Proxy, bootstrap: str, topic: str):

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use chronik_client::Login;
 use chronik_client::calls::PartitionName;
 use chronik_http::{HttpCaller, Response};
-use chronik_model::{IntoBTree, Offset, Principal, TopicName};
+use chronik_model::{IntoBTree, Offset, Principal, TopicId, TopicName};
 use chronik_registry_client::escaped;
 use chronik_runtime::sync::lock;
 use regex::Regex;
@@ -99,6 +99,8 @@ enum Phase {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Position {
+    /// The topic that the offsets are of. Another of its name has other records there.
+    topic: Option<TopicId>,
     /// `None` until a read has asked for it.
     next: Option<Offset>,
     /// What the group has, as far as this instance knows.
@@ -253,6 +255,19 @@ impl State {
         self.moves += 1;
     }
 
+    /// Notes the topic of each position. A partition of a topic that was created anew begins as one that was just assigned.
+    fn follow_topics(&mut self, call: &Call<'_>) {
+        let id_of = topic_ids(call);
+        for ((name, _), position) in &mut self.positions {
+            let id = id_of(name);
+            if position.is_outdated(id) {
+                *position = Position::default();
+                self.moves += 1;
+            }
+            position.topic = position.topic.or(id);
+        }
+    }
+
     /// The positions that the group does not have.
     fn uncommitted(&self) -> impl Iterator<Item = (&PartitionName, Offset)> {
         let ahead = self
@@ -261,6 +276,19 @@ impl State {
             .filter(|it| it.1.next != it.1.committed);
         ahead.filter_map(|(place, it)| Some((place, it.next?)))
     }
+}
+
+impl Position {
+    /// Whether the topic that has its name now is another one.
+    fn is_outdated(&self, present: Option<TopicId>) -> bool {
+        self.topic.zip(present).is_some_and(|(own, it)| own != it)
+    }
+}
+
+/// The id of each topic that this node knows now.
+fn topic_ids(call: &Call<'_>) -> impl Fn(&TopicName) -> Option<TopicId> + use<> {
+    let view = call.rest.node.view();
+    move |name| Some(view.as_ref()?.image.topic_by_name(name.as_str())?.id)
 }
 
 fn find(

@@ -13,7 +13,7 @@ use chronik_client::{
 use chronik_http::Response;
 use chronik_model::batch::{BatchError, RecordView, batches, records};
 use chronik_model::compression::{DecompressLimits, Decompressor};
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_registry_client::Part;
 use chronik_runtime::sync::lock;
 use chronik_schema::json::RawJson;
@@ -100,7 +100,7 @@ pub(crate) fn without_state(
     check_partition(&call.topic(name, IfMissing::Fail)?, index)?;
     let latest = Instant::now() + LONGEST_WAIT;
     loop {
-        let page = reading.fetch(call, &[((name.clone(), index), offset)])?;
+        let page = reading.fetch(call, &[((name.clone(), index), TopicId::ZERO, offset)])?;
         match page.next.first() {
             Some((_, Some(next))) => offset = *next,
             Some((_, None)) => {
@@ -173,14 +173,14 @@ impl Reading {
     pub(crate) fn fetch(
         &self,
         call: &mut Call<'_>,
-        from: &[(PartitionName, Offset)],
+        from: &[(PartitionName, TopicId, Offset)],
     ) -> Done<Page> {
         let answer = call.client.call(Target::Any, &self.request(from))?;
         let fetched = answer.partitions.values().flatten();
         let bytes: usize = fetched.map(|it| it.records.len()).sum();
         let _reservation = call.rest.node.reserve(bytes);
         let (mut page, mut has_failed) = (Page::default(), false);
-        for (place, offset) in from {
+        for (place, _, offset) in from {
             // A client above its quota gets no partitions.
             let left_out = Err(answer.error_code);
             let mut next = *offset;
@@ -215,7 +215,10 @@ impl Reading {
         Ok(page)
     }
 
-    fn request(&self, from: &[(PartitionName, Offset)]) -> impl KafkaCall<Answer = FetchAnswer> {
+    fn request(
+        &self,
+        from: &[(PartitionName, TopicId, Offset)],
+    ) -> impl KafkaCall<Answer = FetchAnswer> {
         let max_bytes =
             i32::try_from(self.max_bytes).map_or(FETCH_BYTES, |it| it.clamp(1, FETCH_BYTES));
         let options = FetchOptions {
@@ -226,9 +229,12 @@ impl Reading {
         };
         // The request names each topic once, where its first partition stands.
         let (mut ranks, mut positions) = (BTreeMap::new(), Vec::new());
-        for (name, offset) in from {
+        for (name, id, offset) in from {
             ranks.entry(&name.0).or_insert(positions.len());
-            positions.push(FetchPosition::new(name.clone(), *offset, max_bytes));
+            positions.push(FetchPosition {
+                id: *id,
+                ..FetchPosition::new(name.clone(), *offset, max_bytes)
+            });
         }
         positions.sort_by_key(|it| ranks.get(&it.key.0).copied());
         calls::fetch(options, &positions)

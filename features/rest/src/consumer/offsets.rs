@@ -8,6 +8,7 @@ use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use chronik_runtime::sync::lock;
 
 use super::Instance;
+use crate::Call;
 use crate::refusal::{Done, Refusal, WRONG_STATE};
 
 /// The group has gone on without the member, or is about to.
@@ -77,14 +78,15 @@ impl Instance {
     /// With `auto.commit.enable`: a caller who asks for more, or gives partitions up, is done with what it was given before.
     ///
     /// A commit that fails means only that records may come again, so the request goes on.
-    pub(super) fn commit_by_itself(&self, client: &mut Client) {
+    pub(super) fn commit_by_itself(&self, call: &mut Call<'_>) {
         if self.settings.commits_itself {
-            let state = lock(&self.state);
+            let mut state = lock(&self.state);
+            state.follow_topics(call);
             let ahead = state.uncommitted();
             let offsets = ahead.map(|(place, next)| (place.clone(), (next, String::new())));
             let (offsets, member) = (offsets.into_btree(), state.member.clone());
             drop(state);
-            drop(self.commit(client, member, &offsets));
+            drop(self.commit(call.client, member, &offsets));
         }
     }
 }

@@ -13,7 +13,7 @@ use regex::RegexBuilder;
 use serde_json::{Value, json};
 
 use super::offsets::{self, Offsets};
-use super::{Instance, Phase, Source, State, keeper, poll};
+use super::{Instance, Phase, Source, State, keeper, poll, topic_ids};
 use crate::Call;
 use crate::format::{V2, answer};
 use crate::lists::check_partition;
@@ -107,7 +107,7 @@ impl Operation {
 }
 
 fn delete(call: &mut Call<'_>, instance: &Instance) {
-    instance.commit_by_itself(call.client);
+    instance.commit_by_itself(call);
     instance.change(|state| (state.has_ended, state.moves) = (true, state.moves + 1));
     let (mut state, deadline) = (lock(&instance.state), Instant::now() + LEAVE_WAIT);
     while !state.is_gone && Instant::now() < deadline {
@@ -178,7 +178,7 @@ fn switch(
     source: Source,
     places: Vec<PartitionName>,
 ) -> Done<()> {
-    instance.commit_by_itself(call.client);
+    instance.commit_by_itself(call);
     instance.change(|state: &mut State| {
         let was_subscribed = state.is_subscribed();
         let subscribes = matches!(source, Source::Topics(_) | Source::Pattern(_));
@@ -215,6 +215,16 @@ fn commit(call: &mut Call<'_>, instance: &Instance, list: Field<'_>) -> Done<()>
     if list.value.is_none() {
         let known = state.positions.iter();
         offsets.extend(known.filter_map(|(at, it)| Some((at.clone(), (it.next?, String::new())))));
+    }
+    let id_of = topic_ids(call);
+    let is_outdated = |place: &&PartitionName| {
+        (state.positions.get(*place)).is_some_and(|it| it.is_outdated(id_of(&place.0)))
+    };
+    if let Some((topic, _)) = offsets.keys().find(is_outdated) {
+        let why = format!(
+            "{topic} was deleted and created anew, so these offsets are those of other records: read again"
+        );
+        return Err(Refusal::new(WRONG_STATE, why));
     }
     let member = state.member.clone();
     drop(state);
@@ -293,6 +303,7 @@ fn move_to(
         );
         return Err(Refusal::new(WRONG_STATE, why));
     }
+    state.follow_topics(call);
     for (place, offset) in targets {
         state.positions.entry(place).or_default().next = Some(offset);
     }

@@ -33,7 +33,7 @@ pub(super) fn read(call: &mut Call<'_>, instance: &Instance) -> Done<Response> {
         max_bytes: asked.number("max_bytes")?.unwrap_or(u64::MAX),
         deadline: deadline(asked.number("timeout")?, settings.wait),
     };
-    instance.commit_by_itself(call.client);
+    instance.commit_by_itself(call);
     drop(instance.joined()?);
     loop {
         if let Some(page) = attempt(call, instance, &reading)? {
@@ -50,7 +50,7 @@ fn attempt(call: &mut Call<'_>, instance: &Instance, reading: &Reading) -> Done<
     let mut plan = plan(call, instance)?;
     find_starts(call, instance, &mut plan)?;
     let known = plan.positions.iter();
-    let from = known.filter_map(|(place, it)| Some((place.clone(), it.next?)));
+    let from = known.filter_map(|(place, it)| Some((place.clone(), it.topic?, it.next?)));
     let from: Vec<_> = from.collect();
     if from.is_empty() {
         let state = lock(&instance.state);
@@ -93,6 +93,7 @@ fn plan(call: &Call<'_>, instance: &Instance) -> Done<Plan> {
         state.begin_to_join();
         instance.changed.notify_all();
     }
+    state.follow_topics(call);
     let own = state
         .positions
         .iter()
