@@ -13,7 +13,7 @@ mod given_up;
 mod letters;
 mod taken;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use chronik_client::{
@@ -177,10 +177,17 @@ impl Redrive {
             Err(ClientError::Usage(_)) if !given_up.is_empty() => None,
             from => Some(from?),
         };
-        let read = originals.sources.keys().map(|it| &it.0);
-        client.learn_topics(read.chain(&from).chain(&self.to).chain(&self.topic))?;
+        let read = BTreeSet::from_iter(originals.sources.keys().map(|it| &it.0).chain(&from));
+        client.learn_topics(read.iter().copied().chain(&self.to).chain(&self.topic))?;
         for name in self.to.iter().chain(&self.topic) {
             client.topic(name, IfMissing::Fail)?;
+        }
+        for name in read {
+            if !client.lacks_topic(name)?
+                && let Ok(topic) = client.topic(name, IfMissing::Fail)
+            {
+                client.keep_to(&topic);
+            }
         }
         if let Some(from) = &from {
             self.check_letters(client, from, has_starts)?;
@@ -563,6 +570,11 @@ fn store(client: &mut Client, group: &str, topic: &TopicName, parts: &[Part]) ->
     let longest = places.iter().map(|it| it.metadata.len()).max().unwrap_or(0);
     let each_bytes = OFFSET_BYTES + group.len() + topic.as_str().len() + longest;
     let what = &format!("store what is redriven in group {group}");
+    // A commit names its topic, and another of that name has other dead letters at these offsets.
+    if !places.is_empty() && client.is_replaced(topic) {
+        let why = format!("topic {topic} was deleted and created anew meanwhile");
+        return Err(ClientError::cannot(what, why));
+    }
     for some in places.chunks((COMMIT_BYTES / each_bytes).max(1)) {
         let call = calls::commit_offsets_for_good(&group, some);
         let failed = call_coordinator(client, &group, &call, Vec::clone)?;
