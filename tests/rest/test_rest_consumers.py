@@ -143,22 +143,57 @@ def test_an_assigned_instance_seeks(proxy: Proxy, bootstrap: str, topic: str):
     assert instance.committed(topic) == {0: 6}
 
 
+def create_anew(bootstrap: str, topic: str) -> None:
+    create_topic(bootstrap, topic)
+    write(bootstrap, topic, *({"value": str(it)} for it in range(10, 15)))
+
+
 @pytest.mark.parametrize("commits_itself", ["true", "false"])
 def test_an_instance_skips_no_record_of_a_recreated_topic(
     proxy: Proxy, bootstrap: str, topic: str, commits_itself: str
 ):
+    other = f"{topic}-other"
     fill(proxy, topic, range(3))
+    create_topic(bootstrap, other)
     instance = proxy.consumer(topic, auto_commit_enable=commits_itself)
-    instance.get("POST /assignments", {"partitions": [place(topic)]})
+    instance.get("POST /assignments", {"partitions": [place(topic), place(other)]})
     assert values(instance.take(3)) == [0, 1, 2]
     delete_topic(bootstrap, topic)
-    create_topic(bootstrap, topic)
-    write(bootstrap, topic, *({"value": str(it)} for it in range(10, 15)))
-    for body in (None, {"offsets": [place(topic, offset=2)]}):
-        assert instance.error("POST /offsets", body, says="created anew") == 40903
+    create_anew(bootstrap, topic)
+    instance.get("POST /positions", {"offsets": [place(other, offset=0)]})
+    assert instance.error("POST /offsets", {"offsets": [place(topic, offset=2)]}, says="created anew") == 40903
+    instance.get("POST /offsets")
     assert values(instance.take(1)) == [10, 11, 12, 13, 14] and instance.committed(topic) == {}
     instance.get("POST /offsets")
     assert instance.committed(topic) == {0: 5}
+
+
+def test_a_deleted_topic_holds_up_no_other_and_gets_no_commit(proxy: Proxy, bootstrap: str, topic: str):
+    other = f"{topic}-other"
+    for name in (topic, other):
+        fill(proxy, name, range(3))
+    instance = proxy.consumer(topic)
+    instance.get("POST /assignments", {"partitions": [place(topic), place(other)]})
+    assert len(instance.take(6)) == 6
+    delete_topic(bootstrap, topic)
+    began = time.monotonic()
+    assert instance.poll() == [] and instance.committed(other) == {0: 3}
+    assert time.monotonic() - began < 10
+    create_anew(bootstrap, topic)
+    assert values(instance.take(1)) == [10, 11, 12, 13, 14]
+
+
+def test_a_member_that_has_joined_again_commits_no_offset_of_a_deleted_topic(proxy: Proxy, bootstrap: str, topic: str):
+    fill(proxy, topic, range(3))
+    instance, done = proxy.consumer(topic, topic, auto_commit_enable="false"), {"offsets": [place(topic, offset=2)]}
+    assert values(instance.take(3)) == [0, 1, 2]
+    instance.get("POST /offsets", done)
+    delete_topic(bootstrap, topic)
+    wait_until("the instance to lose its partition", PATIENCE_S, lambda: not instance.partitions())
+    create_anew(bootstrap, topic)
+    wait_until("the instance to get the new one", PATIENCE_S, instance.partitions)
+    assert instance.error("POST /offsets", done, says="created anew") == 40903
+    assert values(instance.take(1)) == [10, 11, 12, 13, 14]
 
 
 def test_an_offset_that_is_gone_is_reset(proxy: Proxy, bootstrap: str, topic: str):

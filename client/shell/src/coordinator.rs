@@ -1,7 +1,7 @@
 //! The way to the coordinator of a group.
 
 use chronik_client_core::calls::{self, CoordinatorKind};
-use chronik_client_core::{Call, Target, is_transient};
+use chronik_client_core::{Call, Target, is_transient, is_unknown_topic};
 use chronik_model::NodeId;
 use chronik_protocol::messages::{ConsumerProtocolAssignment, Decodable};
 
@@ -39,6 +39,18 @@ pub fn call_coordinator<C: Call>(
         let known = client.known_coordinator(group);
         let coordinator = known.map_or_else(|| find_coordinator(client, group), Ok)?;
         client.call(Target::Broker(coordinator), request)
+    })
+}
+
+/// Sends the commit of offsets that were read, and returns its error codes. It is not repeated for an unknown topic: the next
+/// topic of that name would get the offsets.
+pub fn commit_what_was_read(
+    client: &mut Client,
+    group: &str,
+    commit: &impl Call<Answer = Vec<i16>>,
+) -> ClientResult<Vec<i16>> {
+    call_coordinator(client, group, commit, |codes| {
+        Vec::from_iter(codes.iter().copied().filter(|it| !is_unknown_topic(*it)))
     })
 }
 

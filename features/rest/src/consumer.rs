@@ -19,6 +19,7 @@ use chronik_client::Login;
 use chronik_client::calls::PartitionName;
 use chronik_http::{HttpCaller, Response};
 use chronik_model::{IntoBTree, Offset, Principal, TopicId, TopicName};
+use chronik_node::ClusterView;
 use chronik_registry_client::escaped;
 use chronik_runtime::sync::lock;
 use regex::Regex;
@@ -64,6 +65,9 @@ struct State {
     /// Why the last attempt to join has failed.
     failure: Option<Refusal>,
     positions: BTreeMap<PartitionName, Position>,
+    /// The topics that its caller has offsets of. Another topic of such a name has other records there. An id outlasts the
+    /// positions until the next read.
+    topic_ids: BTreeMap<TopicName, TopicId>,
     /// Counts the changes of the positions. A read that finds another count after its Fetch drops its records.
     moves: u64,
     /// The next read begins behind this partition, so that none starves.
@@ -99,8 +103,6 @@ enum Phase {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct Position {
-    /// The topic that the offsets are of. Another of its name has other records there.
-    topic: Option<TopicId>,
     /// `None` until a read has asked for it.
     next: Option<Offset>,
     /// What the group has, as far as this instance knows.
@@ -108,6 +110,9 @@ struct Position {
     /// The partition does not have the offset of the group.
     is_out_of_range: bool,
 }
+
+/// The topics that this node knows now.
+struct Present(Option<Arc<ClusterView>>);
 
 pub(crate) fn create(call: &mut Call<'_>, group: &str, body: Fields<'_>) -> Done<Value> {
     let settings = Settings::of(group, body)?;
@@ -223,6 +228,7 @@ impl State {
             member: None,
             failure: None,
             positions: BTreeMap::new(),
+            topic_ids: BTreeMap::new(),
             moves: 0,
             read_last: None,
             caller: caller.clone(),
@@ -255,17 +261,21 @@ impl State {
         self.moves += 1;
     }
 
-    /// Notes the topic of each position. A partition of a topic that was created anew begins as one that was just assigned.
-    fn follow_topics(&mut self, call: &Call<'_>) {
-        let id_of = topic_ids(call);
-        for ((name, _), position) in &mut self.positions {
-            let id = id_of(name);
-            if position.is_outdated(id) {
-                *position = Position::default();
-                self.moves += 1;
-            }
-            position.topic = position.topic.or(id);
+    /// Its offsets are those of the present topic of this name from now on. If that is another one, its partitions begin as if
+    /// they were just assigned.
+    fn follow(&mut self, name: &TopicName, present: &Present) {
+        if let Some(id) = present.id(name.as_str())
+            && (self.topic_ids.insert(name.clone(), id)).is_some_and(|before| before != id)
+        {
+            let own = self.positions.iter_mut().filter(|it| it.0.0 == *name);
+            own.for_each(|it| *it.1 = Position::default());
+            self.moves += 1;
         }
+    }
+
+    /// Whether the topic that it has offsets of is deleted.
+    fn is_outdated(&self, name: &TopicName, present: &Present) -> bool {
+        (self.topic_ids.get(name)).is_some_and(|it| present.id(name.as_str()) != Some(*it))
     }
 
     /// The positions that the group does not have.
@@ -278,17 +288,14 @@ impl State {
     }
 }
 
-impl Position {
-    /// Whether the topic that has its name now is another one.
-    fn is_outdated(&self, present: Option<TopicId>) -> bool {
-        self.topic.zip(present).is_some_and(|(own, it)| own != it)
+impl Present {
+    fn of(call: &Call<'_>) -> Self {
+        Self(call.rest.node.view())
     }
-}
 
-/// The id of each topic that this node knows now.
-fn topic_ids(call: &Call<'_>) -> impl Fn(&TopicName) -> Option<TopicId> + use<> {
-    let view = call.rest.node.view();
-    move |name| Some(view.as_ref()?.image.topic_by_name(name.as_str())?.id)
+    fn id(&self, name: &str) -> Option<TopicId> {
+        Some(self.0.as_ref()?.image.topic_by_name(name)?.id)
+    }
 }
 
 fn find(

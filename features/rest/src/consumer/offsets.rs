@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use chronik_client::calls::{self, CommittedOffset, GroupOffsets, PartitionName};
-use chronik_client::{Client, OrRefused, call_coordinator};
+use chronik_client::{Client, OrRefused, call_coordinator, commit_what_was_read};
 use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use chronik_runtime::sync::lock;
 
-use super::Instance;
+use super::{Instance, Present};
 use crate::Call;
 use crate::refusal::{Done, Refusal, WRONG_STATE};
 
@@ -40,13 +40,16 @@ pub(super) fn committed(
 }
 
 impl Instance {
-    /// Commits as `member`, or from outside the group without one.
+    /// Commits as `member`, or from outside the group without one. Offsets of a deleted topic are left out.
     pub(super) fn commit(
         &self,
-        client: &mut Client,
+        call: &mut Call<'_>,
         member: Option<(String, i32)>,
-        offsets: &Offsets,
+        mut offsets: Offsets,
     ) -> Done<()> {
+        let (present, state) = (Present::of(call), lock(&self.state));
+        offsets.retain(|(name, _), _| !state.is_outdated(name, &present));
+        drop(state);
         if offsets.is_empty() {
             return Ok(());
         }
@@ -56,8 +59,8 @@ impl Instance {
             offset: offset.0,
             metadata: metadata.clone(),
         });
-        let call = calls::commit_offsets(&self.group, member, &Vec::from_iter(all));
-        if let Some(&code) = call_coordinator(client, &self.group, &call, Vec::clone)?.first() {
+        let commit = calls::commit_offsets(&self.group, member, &Vec::from_iter(all));
+        if let Some(&code) = commit_what_was_read(call.client, &self.group, &commit)?.first() {
             let refusal = Refusal::of_code(format!("commit to group {}", self.group), code, None);
             let why = ". The group has other members, and the partitions may be theirs: subscribe, and read again";
             return Err(match OUTDATED.iter().any(|it| it.code() == code) {
@@ -66,7 +69,7 @@ impl Instance {
             });
         }
         self.change(|state| {
-            for (place, (offset, _)) in offsets {
+            for (place, (offset, _)) in &offsets {
                 if let Some(position) = state.positions.get_mut(place) {
                     position.committed = Some(*offset);
                 }
@@ -80,13 +83,12 @@ impl Instance {
     /// A commit that fails means only that records may come again, so the request goes on.
     pub(super) fn commit_by_itself(&self, call: &mut Call<'_>) {
         if self.settings.commits_itself {
-            let mut state = lock(&self.state);
-            state.follow_topics(call);
+            let state = lock(&self.state);
             let ahead = state.uncommitted();
             let offsets = ahead.map(|(place, next)| (place.clone(), (next, String::new())));
             let (offsets, member) = (offsets.into_btree(), state.member.clone());
             drop(state);
-            drop(self.commit(call.client, member, &offsets));
+            drop(self.commit(call, member, offsets));
         }
     }
 }

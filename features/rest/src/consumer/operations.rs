@@ -13,7 +13,7 @@ use regex::RegexBuilder;
 use serde_json::{Value, json};
 
 use super::offsets::{self, Offsets};
-use super::{Instance, Phase, Source, State, keeper, poll, topic_ids};
+use super::{Instance, Phase, Present, Source, State, keeper, poll};
 use crate::Call;
 use crate::format::{V2, answer};
 use crate::lists::check_partition;
@@ -211,24 +211,20 @@ fn commit(call: &mut Call<'_>, instance: &Instance, list: Field<'_>) -> Done<()>
         offsets.insert(place(item)?, (Offset(done.saturating_add(1)), metadata));
     }
     check_places(call, &Vec::from_iter(offsets.keys().cloned()))?;
-    let state = instance.joined()?;
-    if list.value.is_none() {
-        let known = state.positions.iter();
-        offsets.extend(known.filter_map(|(at, it)| Some((at.clone(), (it.next?, String::new())))));
-    }
-    let id_of = topic_ids(call);
-    let is_outdated = |place: &&PartitionName| {
-        (state.positions.get(*place)).is_some_and(|it| it.is_outdated(id_of(&place.0)))
-    };
-    if let Some((topic, _)) = offsets.keys().find(is_outdated) {
+    let (state, present) = (instance.joined()?, Present::of(call));
+    if let Some((topic, _)) = offsets.keys().find(|it| state.is_outdated(&it.0, &present)) {
         let why = format!(
             "{topic} was deleted and created anew, so these offsets are those of other records: read again"
         );
         return Err(Refusal::new(WRONG_STATE, why));
     }
+    if list.value.is_none() {
+        let known = state.positions.iter();
+        offsets.extend(known.filter_map(|(at, it)| Some((at.clone(), (it.next?, String::new())))));
+    }
     let member = state.member.clone();
     drop(state);
-    instance.commit(call.client, member, &offsets)
+    instance.commit(call, member, offsets)
 }
 
 /// Without partitions it tells of those that the instance has.
@@ -303,8 +299,9 @@ fn move_to(
         );
         return Err(Refusal::new(WRONG_STATE, why));
     }
-    state.follow_topics(call);
+    let present = Present::of(call);
     for (place, offset) in targets {
+        state.follow(&place.0, &present);
         state.positions.entry(place).or_default().next = Some(offset);
     }
     state.moves += 1;

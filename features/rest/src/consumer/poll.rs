@@ -1,14 +1,15 @@
 //! The read of an instance.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use chronik_client::calls::PartitionName;
 use chronik_client::{LogMark, Target, Unanswered, is_transient, offsets_at_once};
 use chronik_http::Response;
-use chronik_model::Offset;
+use chronik_model::{Offset, TopicId, TopicName};
 use chronik_runtime::sync::lock;
 
-use super::{Instance, Phase, Position, Source, not_found, offsets};
+use super::{Instance, Phase, Position, Present, Source, not_found, offsets};
 use crate::Call;
 use crate::read::{Page, Reading, deadline};
 use crate::refusal::{Done, KAFKA, OTHER_FORMAT, Refusal, WRONG_STATE};
@@ -16,6 +17,7 @@ use crate::refusal::{Done, KAFKA, OTHER_FORMAT, Refusal, WRONG_STATE};
 /// The positions at one moment, in the order in which they are read.
 struct Plan {
     positions: Vec<(PartitionName, Position)>,
+    topic_ids: BTreeMap<TopicName, TopicId>,
     moves: u64,
 }
 
@@ -50,7 +52,8 @@ fn attempt(call: &mut Call<'_>, instance: &Instance, reading: &Reading) -> Done<
     let mut plan = plan(call, instance)?;
     find_starts(call, instance, &mut plan)?;
     let known = plan.positions.iter();
-    let from = known.filter_map(|(place, it)| Some((place.clone(), it.topic?, it.next?)));
+    let from = known
+        .filter_map(|(place, it)| Some((place.clone(), *plan.topic_ids.get(&place.0)?, it.next?)));
     let from: Vec<_> = from.collect();
     if from.is_empty() {
         let state = lock(&instance.state);
@@ -93,7 +96,14 @@ fn plan(call: &Call<'_>, instance: &Instance) -> Done<Plan> {
         state.begin_to_join();
         instance.changed.notify_all();
     }
-    state.follow_topics(call);
+    if state.phase == Phase::Settled {
+        let names = BTreeSet::from_iter(state.positions.keys().map(|it| it.0.clone()));
+        let present = Present::of(call);
+        state.topic_ids.retain(|it, _| names.contains(it));
+        for name in &names {
+            state.follow(name, &present);
+        }
+    }
     let own = state
         .positions
         .iter()
@@ -101,8 +111,11 @@ fn plan(call: &Call<'_>, instance: &Instance) -> Done<Plan> {
     let mut positions: Vec<_> = own.map(|(place, it)| (place.clone(), *it)).collect();
     let served = positions.partition_point(|it| Some(&it.0) <= state.read_last.as_ref());
     positions.rotate_left(served);
-    let moves = state.moves;
-    Ok(Plan { positions, moves })
+    Ok(Plan {
+        positions,
+        topic_ids: state.topic_ids.clone(),
+        moves: state.moves,
+    })
 }
 
 /// Gives a position to the partitions that have none. One without a leader goes without for now.
