@@ -34,9 +34,9 @@ def imitate_letter(tenants: Tenants, group: str, topic: str, offset: int) -> Non
     tenants.run(ANN, "produce", f"{group}.letters", "--format", "json", json.dumps({"value": None, "headers": headers}))
 
 
-def redrive(tenants: Tenants, group: str) -> list[dict]:
+def redrive(tenants: Tenants, group: str, login: Login = ADMIN) -> list[dict]:
     words = ("group", "redrive", group, "--from", f"{group}.letters", "--to", f"{group}.again", "--execute")
-    return json.loads(tenants.run(ADMIN, *words, "-o", "json").stdout)
+    return json.loads(tenants.run(login, *words, "-o", "json").stdout)
 
 
 def test_redrive_copies_nothing_of_a_topic_that_its_member_may_only_describe(tenants: Tenants):
@@ -74,6 +74,17 @@ def test_redrive_leaves_a_record_until_the_group_has_come_to_it(tenants: Tenants
     tenants.run(ADMIN, *reset, 3)
     redrive(tenants, "ann.h")
     assert sorted(values(tenants, ANN, "ann.h.again")) == ["first", "second", "third"]
+
+
+def test_redrive_leaves_the_dead_letters_of_a_topic_that_its_user_may_not_describe(tenants: Tenants):
+    tenants.run(ADMIN, "topic", "create", "pay.hidden", "ann.i.again", "--partitions", 1)
+    tenants.run(PAY, "produce", "pay.hidden", "job")
+    tenants.run(
+        ADMIN, "group", "reset-offsets", "ann.i", "--share", "--topic", "pay.hidden", "--to-latest", "--execute"
+    )
+    imitate_letter(tenants, "ann.i", "pay.hidden", 0)
+    assert [(it["missing"], it["later"]) for it in redrive(tenants, "ann.i", ANN)] == [(0, 1)]
+    assert [it["originals"] for it in redrive(tenants, "ann.i")] == [1]
 
 
 def test_an_alias_needs_a_right_on_its_target_and_no_deletion_follows_it(tenants: Tenants):

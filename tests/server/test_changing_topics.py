@@ -1,6 +1,8 @@
 """Commands that read or write a topic, while it changes under them."""
 
+import json
 import subprocess
+import threading
 import time
 from pathlib import Path
 
@@ -59,6 +61,38 @@ def test_a_group_commits_no_position_to_another_topic_of_the_same_name(meter: Me
     printed = output_of(meter.bootstrap, "consume", "t", "-b", "-n", 20, "--group", "g", "-f", "value")
     assert printed.split() == [f"first-{it}" for it in range(20)]
     assert not committed(meter.bootstrap, "g")
+
+
+@pytest.mark.parametrize(("api_key", "absent_s"), [(wire.LIST_OFFSETS, 0), (wire.PRODUCE, 0), (wire.PRODUCE, 3)])
+def test_redrive_skips_no_dead_letter_of_another_topic_of_the_same_name(meter: Meter, api_key: int, absent_s: int):
+    at, keys = meter.bootstrap, {api_key}
+    redrive = ("group", "redrive", "g", "--from", "letters", "--to", "t", "--execute", "-o", "json")
+
+    def write_letters(count: int) -> None:
+        place = {"group": "g", "topic": "gone", "partition": "0", "offset": "0"}
+        headers = [{"name": f"__dlq.errors.{key}", "value": it} for key, it in place.items()]
+        create_topic(at, "letters")
+        output_of(
+            at, "produce", "letters", "--format", "json", *[json.dumps({"value": "x", "headers": headers})] * count
+        )
+
+    def replace(_broker: Broker, key: int) -> bool:
+        if key in keys:
+            keys.clear()
+            delete_topic(at, "letters")
+            creation.start()
+            if not absent_s:
+                creation.join()
+        return False
+
+    creation = threading.Timer(absent_s, write_letters, [3])
+    create_topic(at, "t")
+    write_letters(2)
+    output_of(at, "group", "reset-offsets", "g", "--share", "--topic", "t", "--to-earliest", "--execute")
+    meter.loses = replace
+    assert "topic letters" in command(at, *redrive, status=1).stderr
+    creation.join()
+    assert [it["copies"] for it in json.loads(output_of(at, *redrive))] == [3]
 
 
 def test_a_producer_that_is_forgotten_leaves_no_hole_behind_a_refused_batch(meter: Meter, tmp_path: Path):

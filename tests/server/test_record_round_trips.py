@@ -13,7 +13,7 @@ from confluent_kafka import Producer
 
 from search.indexing import INDEXED, wait_indexed
 from support import wire
-from support.admin import create_topic, delete_topic
+from support.admin import create_topic
 from support.commands import command, command_line, json_of, output_of
 from support.deadline import PATIENCE_S, wait_until
 from support.harness import SMALL, ChronikBroker
@@ -330,32 +330,4 @@ def test_cancel_tells_what_it_has_done_if_some_partitions_fail(far: Far, topic: 
     done = command(at, *cancel, status=1)
     assert [(it["partition"], it["result"]) for it in json.loads(done.stdout)] == [(0, "cancelled"), (1, "cancelled")]
     assert "except perhaps in these partitions: 2, 3" in done.stderr
-    output_of(at, "group", "delete", topic)
-
-
-@pytest.mark.parametrize("answer", [wire.LIST_OFFSETS, wire.PRODUCE])
-def test_redrive_skips_no_dead_letter_of_a_recreated_topic(far: Far, topic: str, monkeypatch, answer: int):
-    at, letters, answers = far.meter.bootstrap, f"{topic}-letters", itertools.count()
-    redrive = ("group", "redrive", topic, "--from", letters, "--to", topic, "--execute", "-o", "json")
-
-    def create_letters(count: int) -> None:
-        create_topic(at, letters)
-        producer = Producer({"bootstrap.servers": at})
-        for offset in range(count):
-            place = {"group": topic, "topic": "gone", "partition": 0, "offset": offset}
-            producer.produce(letters, "job", headers={f"__dlq.errors.{k}": str(v) for k, v in place.items()})
-        assert producer.flush(PATIENCE_S) == 0
-
-    def recreate_once(_broker: object, key: int) -> bool:
-        if key == answer and next(answers) == 0:
-            delete_topic(at, letters)
-            create_letters(3)
-        return False
-
-    create_topic(at, topic)
-    output_of(at, "group", "reset-offsets", topic, "--share", "--topic", topic, "--to-earliest", "--execute")
-    create_letters(2)
-    monkeypatch.setattr(far.meter, "loses", recreate_once)
-    assert "was deleted and created anew" in command(at, *redrive, status=1).stderr
-    assert [it["copies"] for it in json.loads(output_of(at, *redrive))] == [3]
     output_of(at, "group", "delete", topic)

@@ -17,8 +17,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use chronik_client::{
-    Client, ClientError, ClientResult, Isolation, KnownOffsets, LogMark, call_coordinator, check,
-    described, offsets_at_once, parse_offset, parse_partition, parse_topic,
+    Client, ClientError, ClientResult, Isolation, KnownOffsets, LogMark, check,
+    commit_what_was_read, described, offsets_at_once, parse_offset, parse_partition, parse_topic,
 };
 use chronik_client_core::calls::{self, CommittedOffset, EARLIEST, IfMissing, LATEST};
 use chronik_model::batch::{Header, OwnedRecord, RecordView};
@@ -137,6 +137,8 @@ struct Part {
 struct Originals {
     /// The partitions in which the group has begun, each with its first unfinished offset.
     sources: BTreeMap<Source, Offset>,
+    /// Of each topic that was asked for, whether the user may not describe it.
+    hidden: BTreeMap<TopicName, bool>,
     /// The batch that was read last, with its place.
     last_read: Option<(Source, Vec<OwnedRecord>)>,
     reads: Reads,
@@ -400,7 +402,8 @@ impl<'a> Run<'a> {
         let may_wait = match original {
             Some(_) => !is_given,
             // Whoever imitates a dead letter must not choose both a record and its topic.
-            None => has_copy && redrive.to.is_none(),
+            None if has_copy => redrive.to.is_none(),
+            None => self.originals.is_hidden(self.client, &source.0)?,
         };
         if may_wait || !has_room {
             self.counts_of(&source).later += 1;
@@ -501,6 +504,7 @@ impl Originals {
         });
         Self {
             sources: sources.into_btree(),
+            hidden: BTreeMap::new(),
             last_read: None,
             reads: Reads::new(Isolation::ReadUncommitted, []),
         }
@@ -521,6 +525,16 @@ impl Originals {
     /// Whether the group has finished all records up to this one.
     fn is_finished(&self, source: &Source, offset: Offset) -> bool {
         self.sources.get(source).is_some_and(|it| offset < *it)
+    }
+
+    /// Whether a topic may have records that the user is not told of.
+    fn is_hidden(&mut self, client: &mut Client, name: &TopicName) -> ClientResult<bool> {
+        if !self.hidden.contains_key(name) {
+            let is_hidden =
+                !client.lacks_topic(name)? && client.topic(name, IfMissing::Fail).is_err();
+            self.hidden.insert(name.clone(), is_hidden);
+        }
+        Ok(self.hidden[name])
     }
 
     /// The record that a dead letter stands for, if it is still there.
@@ -570,19 +584,25 @@ fn store(client: &mut Client, group: &str, topic: &TopicName, parts: &[Part]) ->
     let longest = places.iter().map(|it| it.metadata.len()).max().unwrap_or(0);
     let each_bytes = OFFSET_BYTES + group.len() + topic.as_str().len() + longest;
     let what = &format!("store what is redriven in group {group}");
-    // A commit names its topic, and another of that name has other dead letters at these offsets.
-    if !places.is_empty() && client.is_replaced(topic) {
-        let why = format!("topic {topic} was deleted and created anew meanwhile");
-        return Err(ClientError::cannot(what, why));
-    }
+    check_unchanged(client, BTreeSet::from_iter(parts.iter().map(|_| topic)))?;
     for some in places.chunks((COMMIT_BYTES / each_bytes).max(1)) {
         let call = calls::commit_offsets_for_good(&group, some);
-        let failed = call_coordinator(client, &group, &call, Vec::clone)?;
+        let failed = commit_what_was_read(client, &group, &call)?;
         failed
             .into_iter()
             .try_for_each(|it| check(it, None, what))?;
     }
     Ok(())
+}
+
+/// Fails unless these are still the topics that were read. Progress is stored by name, and another topic has other records at
+/// the same offsets.
+fn check_unchanged(client: &mut Client, topics: BTreeSet<&TopicName>) -> ClientResult<()> {
+    for name in &topics {
+        client.forget_topic(name);
+    }
+    client.learn_topics(topics.iter().copied())?;
+    (topics.into_iter()).try_for_each(|it| client.topic(it, IfMissing::Fail).map(drop))
 }
 
 /// The topic that the settings of a group name for its dead letters.

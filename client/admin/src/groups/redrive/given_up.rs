@@ -176,6 +176,9 @@ impl Run<'_> {
                 start = end.next();
             }
         }
+        if self.redrive.execute {
+            super::check_unchanged(self.client, copied.iter().map(|it| &it.0.0).collect())?;
+        }
         self.forget(&copied)
             .into_iter()
             .collect::<ClientResult<()>>()?;
