@@ -45,7 +45,7 @@ impl Form<'_> {
         const OLDEST: Option<Level> = Some(Level::OLDEST);
         const FOUR: Option<Level> = Some(Level::FOUR);
         match self {
-            // Level 4, which is not released.
+            // Level 4, which is released.
             Self::Field("continued offset" | "replica limit") => FOUR,
             Self::Field("deleted producers") | Self::Key("chronik.coordinator.skip.until.ms") => FOUR,
             Self::Field("expiry time" | "group topics") => FOUR,
@@ -223,6 +223,12 @@ mod tests {
             &rows(Level::OLDEST),
             include_str!("../../testdata/level-3.txt"),
         );
+    }
+
+    #[test]
+    fn level_4_is_what_was_released() {
+        let added = &rows(Level::FOUR) - &rows(Level::OLDEST);
+        assert_frozen(&added, include_str!("../../testdata/level-4.txt"));
     }
 
     #[test]
