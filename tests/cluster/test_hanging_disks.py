@@ -155,7 +155,8 @@ def test_requests_that_wait_for_a_read_end_when_others_lead(cluster: Cluster, re
         ):
             consumer.assign([TopicPartition("old", 0, 0)])
             lookup = pool.submit(peer.ask, "ListOffsets", replicaId=-1, topics=by_time)
-            assert consumer.poll(2.0) is None, "the records were not read from the disk"
+            # If a write of its own is under way, the node resigns after about two seconds.
+            assert consumer.poll(1.0) is None, "the records were not read from the disk"
             assert not lookup.done(), "the time was not looked up on the disk"
             # Only a write shows that the disk hangs.
             with Writer(cluster, "t"):

@@ -119,6 +119,8 @@ def test_every_live_key_has_a_probe(one: Loaded):
     called_live.remove("chronik.clock.confirmed.ms")
     # This one needs a record that no coordinator writes: crash/test_unreadable_state.py changes it.
     called_live.remove("chronik.coordinator.skip.until.ms")
+    # These need a staged topic: staging/test_traffic.py changes the times, and staging/test_followers.py the networks.
+    called_live -= {"chronik.staging.linger.ms", "chronik.staging.timeout.ms", "chronik.rack.networks"}
     assert called_live == {key for probe in PROBES for key in probe.keys}
 
 
@@ -168,6 +170,7 @@ def test_the_largest_values_stop_no_node(three: Loaded):
     values |= {"default.replication.factor": 2**15 - 1, "num.partitions": 100_000, "chronik.offsets.record.version": 4}
     values |= {"group.share.max.delivery.count.limit": 25, "group.share.max.partition.max.record.locks": 10_000}
     values |= {"group.share.max.record.lock.duration.ms": 3_600_000}
+    values |= {"chronik.staging.linger.ms": 5_000, "chronik.staging.timeout.ms": 10_000}
     try:
         lab.set({key: value for key, value in values.items() if value and not key.endswith(left_out)})
         writer.wait_for_progress()

@@ -1,6 +1,7 @@
 """`cluster traffic` and its metrics, against the bytes that clients have sent and got."""
 
 import signal
+import time
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -63,6 +64,24 @@ def test_an_address_names_a_rack(cluster: Cluster, tmp_path: Path) -> None:
     create(cluster, "orders")
     far, near = (write(cluster.node(1), "orders", [size], it) for size, it in [(100, "x"), (7, "az=a")])
     expect(cluster.bootstrap, "orders", produced=far, replicated=2 * (far + near))
+
+
+def test_the_linger_and_the_timeout_change_while_the_nodes_run(cluster: Cluster, tmp_path: Path) -> None:
+    create(start_in_racks(cluster, tmp_path / "bucket"), "clicks", STAGED)
+
+    def wait_s(timeout_ms: int) -> float:
+        began = time.monotonic()
+        write(cluster.node(1), "clicks", timeout_ms=timeout_ms)
+        return time.monotonic() - began
+
+    output_of(cluster.bootstrap, "config", "set", "--broker-default", "chronik.staging.linger.ms=2000")
+    watch("the longer linger", lambda: wait_s(10_000), lambda it: it >= 2)
+    # A request waits only if its own timeout is twice that of staging, which is 5 s.
+    write(cluster.node(1), "clicks", timeout_ms=9_000)
+    direct = lambda: traffic(cluster.bootstrap)["clicks"].get("direct", {})
+    watch("the urgent batch", direct, lambda it: "urgent" in it)
+    output_of(cluster.bootstrap, "config", "set", "--broker-default", "chronik.staging.timeout.ms=4000")
+    watch("the shorter timeout", lambda: wait_s(9_000), lambda it: it >= 2)
 
 
 def test_staging_saves_all_three_crossings_and_says_what_it_sends_directly(cluster: Cluster, tmp_path: Path) -> None:

@@ -68,7 +68,8 @@ def test_at_its_bytes_a_team_reads_commits_and_deletes_and_loses_no_record(reque
         teams=[team("ads", limits={"bytes": "2M"}), team("pay")], topics=[{"name": "ads.t"}, {"name": "pay.t"}]
     )
     producer, stored = shared.producer("ads", **{"batch.size": 50_000}), list[bytes]()
-    shared.wait_for_use("ads", "connections", 1)
+    # The other one is of the team's admin client.
+    shared.wait_for_use("ads", "connections", 2)
 
     def write(values: list[bytes]) -> set[int]:
         codes = set()
