@@ -50,6 +50,8 @@ class Deployment:
     def __init__(self, cluster: Cluster, folder: Path, is_secure: bool):
         self.cluster, self.folder, self.is_secure = cluster, folder, is_secure
         self.program: subprocess.Popen[bytes] | None = None
+        # The folder of `java` and `javac`, unless they are those on the PATH.
+        self._jdk = Path()
         self.client = {"bootstrap.servers": cluster.bootstrap}
         self._librdkafka: dict[str, Any] = self.client | {"reconnect.backoff.max.ms": 200}
         own: dict[str, str] = {}
@@ -97,16 +99,29 @@ class Deployment:
     def values(self, topic: str) -> list[str]:
         return [it.value().decode() for it in self.read(topic)]
 
+    def use_java_17(self) -> None:
+        """For a program whose Kafka client is too old to use SASL on Java 25."""
+        self._jdk = next(Path("/usr/lib/jvm").glob("java-17-openjdk-*/bin"), Path("java-17-openjdk/bin"))
+
     def compile(self, class_path: str, name: str) -> None:
         """Compiles a class of this package for `start`."""
         source, flags = Path(__file__).with_name(f"{name}.java"), (f"-J{it}" for it in QUICK_JVM)
-        command = [require_tool("javac"), *flags, "-proc:none", "-cp", class_path, "-d", self.folder, source]
+        command = [
+            require_tool(str(self._jdk / "javac")),
+            *flags,
+            "-proc:none",
+            "-cp",
+            class_path,
+            "-d",
+            self.folder,
+            source,
+        ]
         subprocess.run(command, check=True, timeout=PROGRAM_PATIENCE_S)
 
     def start(self, class_path: str, *words: str) -> subprocess.Popen[bytes]:
         """Starts the program. A failure shows its output."""
         flags = (*QUICK_JVM, f"-Djava.io.tmpdir={self.folder}", "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn")
-        command = [require_tool("java"), *flags, "-cp", f".:{class_path}", *words]
+        command = [require_tool(str(self._jdk / "java")), *flags, "-cp", f".:{class_path}", *words]
         self.program = subprocess.Popen(command, cwd=self.folder, preexec_fn=die_with_parent)
         return self.program
 

@@ -17,6 +17,8 @@ def test_sums_arrive_once_and_in_order(deployment: Deployment, flink: str, namin
     feed = lambda: deployment.write("app-in", ({"value": str(it), "partition": it % 3} for it in islice(numbers, 300)))
     deployment.create("app-in", "app-out")
     feed()
+    if flink == "flink-1":
+        deployment.use_java_17()
     deployment.compile(jars(flink), "FlinkSums")
     assert deployment.start(jars(flink), "FlinkSums", naming).wait(PROGRAM_PATIENCE_S) == HALTED
     assert deployment.read("app-out", "read_uncommitted") and not deployment.read("app-out"), "a transaction is open"

@@ -30,6 +30,7 @@
       <properties>
         <kafka.version>2.8.2</kafka.version>
         <edition>kafka_2_8</edition>
+        <maven.compiler.release>17</maven.compiler.release>
       </properties>
     </profile>
     <profile>

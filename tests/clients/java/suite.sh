@@ -4,6 +4,7 @@
 #   suite NAME PROJECT MAIN_CLASS [MAVEN_ARGUMENT...] -- [--build | CHECK_ID...]
 #
 # NAME is the folder below target/clients, PROJECT the one below tests/clients that holds the pom.xml.
+# `runtime` may name another `java` than that on the PATH.
 
 CLIENTS=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 readonly CLIENTS
@@ -22,12 +23,12 @@ suite() {
     done
     shift
 
-    require java javac mvn
+    require "${runtime:=java}" javac mvn
     mkdir -p "$out"
     out=$(cd "$out" && pwd)
     is_built "$project" "$out" || build "$project" "$out" ${maven_arguments[@]+"${maven_arguments[@]}"}
     [[ ${1:-} == --build ]] && exit
-    exec java "${JVM_FLAGS[@]}" "-Djava.io.tmpdir=$(mktemp -d)" -cp "$out/classes:$out/lib/*" "$main" "$@"
+    exec "$runtime" "${JVM_FLAGS[@]}" "-Djava.io.tmpdir=$(mktemp -d)" -cp "$out/classes:$out/lib/*" "$main" "$@"
 }
 
 require() {
