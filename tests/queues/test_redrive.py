@@ -50,6 +50,19 @@ def places(queue: Queue) -> list[tuple[bytes, int]]:
     return sorted((it.key(), it.partition()) for it in read(queue))
 
 
+def test_dead_letters_wait_while_their_group_has_no_offset(one_node: Cluster, topic: str) -> None:
+    letters = f"dlq.{topic}"
+    queue = Queue(one_node.bootstrap, topic, 1, {"errors.deadletterqueue.topic.name": letters})
+    run(queue, "topic", "create", letters, "--config", "errors.deadletterqueue.group.enable=true")
+    queue.produce([b"job"])
+    consume(queue, 1, "--acknowledge", "reject")
+    queue.wait_drained()
+    run(queue, "group", "delete", queue.group)
+    assert redrive(queue, "--from", letters, column="later") == 1
+    run(queue, "group", "reset-offsets", queue.group, "--share", "--topic", topic, "--to-latest", "--execute")
+    assert redrive(queue, "--from", letters) == 1
+
+
 def test_given_up_jobs_come_back_without_dead_letters(servers: Cluster, topic: str) -> None:
     queue = Queue(servers.bootstrap, topic, settings=TWO_ATTEMPTS)
     run(queue, "produce", topic, "--key-separator", ":", *(f"k{it % 4}:{it}" for it in range(40)))

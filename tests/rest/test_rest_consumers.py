@@ -161,7 +161,8 @@ def test_an_instance_skips_no_record_of_a_recreated_topic(
     delete_topic(bootstrap, topic)
     create_anew(bootstrap, topic)
     instance.get("POST /positions", {"offsets": [place(other, offset=0)]})
-    assert instance.error("POST /offsets", {"offsets": [place(topic, offset=2)]}, says="created anew") == 40903
+    for request in ("POST /offsets", "POST /positions"):
+        assert instance.error(request, {"offsets": [place(topic, offset=2)]}, says="created anew") == 40903
     instance.get("POST /offsets")
     assert values(instance.take(1)) == [10, 11, 12, 13, 14] and instance.committed(topic) == {}
     instance.get("POST /offsets")
@@ -190,6 +191,7 @@ def test_a_member_that_has_joined_again_commits_no_offset_of_a_deleted_topic(pro
     instance.get("POST /offsets", done)
     delete_topic(bootstrap, topic)
     wait_until("the instance to lose its partition", PATIENCE_S, lambda: not instance.partitions())
+    assert instance.poll() == []
     create_anew(bootstrap, topic)
     wait_until("the instance to get the new one", PATIENCE_S, instance.partitions)
     assert instance.error("POST /offsets", done, says="created anew") == 40903

@@ -10,11 +10,14 @@ from itertools import count
 import pytest
 from confluent_kafka.admin import NewTopic
 
+from live_config.lab import paused
 from rest.proxies import SMALL, Instance, Proxy, values
+from support.admin import admin
 from support.clusters import Cluster, partitions_of
 from support.deadline import PATIENCE_S, wait_until, watch
 from support.harness import free_port
 from support.nodes import Node
+from support.routes import CALM
 
 pytestmark = pytest.mark.chronik_only
 
@@ -159,6 +162,34 @@ def test_a_group_goes_on_at_another_node_when_that_of_an_instance_dies(cluster: 
     cluster.wait_in_sync("__consumer_offsets")
     cluster.node(1).kill9()
     assert sorted(values(proxies[2].consumer("g", "orders").take(9))) == list(range(9, 18))
+
+
+def test_a_node_that_lags_commits_no_offset_to_another_topic_of_the_same_name(cluster: Cluster):
+    proxies = {node: bind_port(node) for node in cluster.nodes}
+    cluster.start(SMALL | CALM)
+    client = admin(cluster.bootstrap)
+    proxies[cluster.node(1)].consumer("g")
+    cluster.wait_healed("__consumer_offsets")
+    coordinator = client.describe_consumer_groups(["g"])["g"].result(PATIENCE_S).coordinator.id
+    late = next(it for it in cluster.nodes if it.node_id != coordinator and not it.is_controller())
+    other = cluster.others(late)[0]
+
+    def fill(numbers: range) -> None:
+        client.create_topics([NewTopic("t", 1, replica_assignment=[[other.node_id]])])["t"].result(PATIENCE_S)
+        proxies[other].produce("t", [{"value": it} for it in numbers])
+
+    fill(range(3))
+    instance = proxies[late].consumer("g")
+    instance.get("POST /assignments", {"partitions": [{"topic": "t", "partition": 0}]})
+    assert values(instance.take(3)) == [0, 1, 2]
+    with ThreadPoolExecutor(1) as pool:
+        with paused(late):
+            client.delete_topics(["t"])["t"].result(PATIENCE_S)
+            fill(range(10, 15))
+            # It commits first, and the node has yet to hear of the new topic.
+            read = pool.submit(instance.take, 1)
+            time.sleep(0.2)
+        assert values(read.result()) == [10, 11, 12, 13, 14]
 
 
 def test_a_read_of_a_partition_without_a_leader_is_told_to_ask_again(cluster: Cluster, proxies: dict[int, Proxy]):

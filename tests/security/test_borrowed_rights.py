@@ -56,7 +56,7 @@ def test_redrive_copies_nothing_of_a_topic_that_its_member_may_only_describe(ten
     tenants.run(ADMIN, "group", "reset-offsets", "ann.g", "--all-topics", "--to-latest", "--execute", status=None)
     imitate_letter(tenants, "ann.g", "pay.roll", 0)
     (row,) = redrive(tenants, "ann.g")
-    assert values(tenants, ANN, "ann.g.again") == [] and row["missing"] == 1
+    assert values(tenants, ANN, "ann.g.again") == [] and row["later"] == 1
 
 
 def test_redrive_leaves_a_record_until_the_group_has_come_to_it(tenants: Tenants):

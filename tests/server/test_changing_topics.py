@@ -95,6 +95,26 @@ def test_redrive_skips_no_dead_letter_of_another_topic_of_the_same_name(meter: M
     assert [it["copies"] for it in json.loads(output_of(at, *redrive))] == [3]
 
 
+def test_redrive_copies_a_record_once_although_another_topic_is_deleted(meter: Meter):
+    at, keys, redrive = meter.bootstrap, {wire.PRODUCE}, ("group", "redrive", "g", "--to", "again", "--execute")
+    create_topic(at, "again")
+    output_of(at, "config", "set", "--group", "g", "share.auto.offset.reset=earliest", "share.delivery.count.limit=2")
+    for topic in ("a", "b"):
+        output_of(at, "produce", topic, topic)
+        output_of(at, "consume", topic, "--share", "--group", "g", "--acknowledge", "release", "-n", 2)
+
+    def delete(_broker: Broker, key: int) -> bool:
+        if key in keys:
+            keys.clear()
+            delete_topic(at, "a")
+        return False
+
+    meter.loses = delete
+    assert "topic a" in command(at, *redrive, status=1).stderr
+    command(at, *redrive)
+    assert output_of(at, "consume", "again", "-b", "-e", "-f", "value").split() == ["a", "b"]
+
+
 def test_a_producer_that_is_forgotten_leaves_no_hole_behind_a_refused_batch(meter: Meter, tmp_path: Path):
     at, lines = meter.bootstrap, [f"{it:0>1000}" for it in range(4_000)]
     stored = lambda: output_of(at, "consume", "t", "-b", "-e", "-f", "value").split()

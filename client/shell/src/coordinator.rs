@@ -1,8 +1,8 @@
 //! The way to the coordinator of a group.
 
-use chronik_client_core::calls::{self, CoordinatorKind};
+use chronik_client_core::calls::{self, CoordinatorKind, GroupOffsets, PartitionName};
 use chronik_client_core::{Call, Target, is_transient, is_unknown_topic};
-use chronik_model::NodeId;
+use chronik_model::{NodeId, TopicId};
 use chronik_protocol::messages::{ConsumerProtocolAssignment, Decodable};
 
 use crate::client::Client;
@@ -42,16 +42,17 @@ pub fn call_coordinator<C: Call>(
     })
 }
 
-/// Sends the commit of offsets that were read, and returns its error codes. It is not repeated for an unknown topic: the next
-/// topic of that name would get the offsets.
-pub fn commit_what_was_read(
+/// What a group has committed in these partitions. Those of a topic that its coordinator does not have are left out.
+pub fn committed_by_id(
     client: &mut Client,
     group: &str,
-    commit: &impl Call<Answer = Vec<i16>>,
-) -> ClientResult<Vec<i16>> {
-    call_coordinator(client, group, commit, |codes| {
-        Vec::from_iter(codes.iter().copied().filter(|it| !is_unknown_topic(*it)))
-    })
+    partitions: &[(TopicId, PartitionName)],
+) -> ClientResult<GroupOffsets> {
+    let call = calls::fetch_offsets_by_id(group, partitions).map(|mut found| {
+        found.partitions.retain(|it| !is_unknown_topic(it.0));
+        found
+    });
+    call_coordinator(client, group, &call, GroupOffsets::codes)
 }
 
 /// Partitions in the bytes that consumers send each other, two bytes of version first. Bytes that

@@ -45,7 +45,7 @@ pub use chronik_model::batch::Aborted;
 pub use chronik_protocol::api::{Api, Versions};
 pub use client::{Client, no_such_partition};
 pub use connection::{Connection, InFlight, Opened};
-pub use coordinator::{assigned_partitions, call_coordinator, commit_what_was_read};
+pub use coordinator::{assigned_partitions, call_coordinator, committed_by_id};
 pub use error::{ClientError, ClientResult, OrRefused, check};
 pub use leaders::Unanswered;
 pub use login::{Login, LoginArgs, RegistryLogin, SaslExchange, SaslStep, TLS_SCRATCH_BYTES, Tls};

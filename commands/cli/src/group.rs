@@ -106,7 +106,7 @@ fn redrive(args: &RedriveArgs, client: &mut Client) -> ClientResult<Output> {
     let counts = redrive.run(client)?;
     if counts.iter().any(|it| it.later > 0) {
         warn(
-            "some dead letters are left. Run the command again for each of their topics, with --topic TOPIC --to TOPIC. For another target, wait until the group has finished the records before theirs. Without --key and --since, a run may take more",
+            "some dead letters are left. Run the command again for each of their topics, with --topic TOPIC --to TOPIC. For another target, wait until the group has finished the records before theirs. Without --key and --since, a run may take more. Only topics that the group has read, and that you may describe, are looked at",
         );
     }
     if counts.iter().any(|it| it.mixed > 0) {

@@ -25,9 +25,9 @@ use chronik_runtime::sync::lock;
 use regex::Regex;
 use serde_json::{Value, json};
 
-use crate::Call;
 use crate::raw::Fields;
 use crate::refusal::{BUSY, Done, INSTANCE_EXISTS, NO_INSTANCE, Refusal};
+use crate::{Call, Rest};
 use settings::Settings;
 
 pub(crate) use operations::Operation;
@@ -66,7 +66,7 @@ struct State {
     failure: Option<Refusal>,
     positions: BTreeMap<PartitionName, Position>,
     /// The topics that its caller has offsets of. Another topic of such a name has other records there. An id outlasts the
-    /// positions until the next read.
+    /// positions, because the caller may still commit.
     topic_ids: BTreeMap<TopicName, TopicId>,
     /// Counts the changes of the positions. A read that finds another count after its Fetch drops its records.
     moves: u64,
@@ -289,8 +289,12 @@ impl State {
 }
 
 impl Present {
-    fn of(call: &Call<'_>) -> Self {
-        Self(call.rest.node.view())
+    fn of(rest: &Rest) -> Self {
+        Self(rest.node.view())
+    }
+
+    fn has(&self, id: TopicId) -> bool {
+        (self.0.as_ref()).is_some_and(|it| it.image.topic(id).is_some())
     }
 
     fn id(&self, name: &str) -> Option<TopicId> {

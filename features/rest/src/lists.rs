@@ -92,6 +92,6 @@ pub(crate) fn check_partition(topic: &Topic, index: PartitionIndex) -> Done<()> 
     }
 }
 
-fn no_topic(name: &TopicName) -> Refusal {
+pub(crate) fn no_topic(name: &TopicName) -> Refusal {
     Refusal::new(NO_TOPIC, format!("there is no topic {name}"))
 }

@@ -17,19 +17,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use chronik_client::{
-    Client, ClientError, ClientResult, Isolation, KnownOffsets, LogMark, check,
-    commit_what_was_read, described, offsets_at_once, parse_offset, parse_partition, parse_topic,
+    Client, ClientError, ClientResult, Isolation, KnownOffsets, LogMark, OrRefused,
+    call_coordinator, check, committed_by_id, described, offsets_at_once, parse_offset,
+    parse_partition, parse_topic,
 };
 use chronik_client_core::calls::{self, CommittedOffset, EARLIEST, IfMissing, LATEST};
+use chronik_client_core::is_unknown_topic;
 use chronik_model::batch::{Header, OwnedRecord, RecordView};
-use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicId, TopicName};
 use serde::Serialize;
 
 use self::taken::Taken;
 use super::reads::Reads;
-use super::{
-    Committed, Copier, CopyOutcome, RecordCopy, Stored, TopicSelection, shared, stored_offsets,
-};
+use super::{Committed, Copier, CopyOutcome, RecordCopy, Stored, TopicSelection, shared};
 use crate::configs::{self, ConfigResource};
 pub use letters::{DeadLetter, DeadLetters, dead_letters};
 
@@ -137,8 +137,8 @@ struct Part {
 struct Originals {
     /// The partitions in which the group has begun, each with its first unfinished offset.
     sources: BTreeMap<Source, Offset>,
-    /// Of each topic that was asked for, whether the user may not describe it.
-    hidden: BTreeMap<TopicName, bool>,
+    /// Of each topic that was asked for, whether the cluster says that it has none of this name.
+    lacking: BTreeMap<TopicName, bool>,
     /// The batch that was read last, with its place.
     last_read: Option<(Source, Vec<OwnedRecord>)>,
     reads: Reads,
@@ -255,10 +255,10 @@ impl<'a> Run<'a> {
     }
 
     fn take_letters(&mut self, from: &TopicName) -> ClientResult<()> {
-        let redrive = self.redrive;
+        let (redrive, id) = (self.redrive, self.client.topic(from, IfMissing::Fail)?.id);
         let stored = match redrive.from_beginning && !redrive.execute {
             true => Vec::new(),
-            false => stored_offsets(self.client, &progress_group(&redrive.group))?,
+            false => stored(self.client, &redrive.group, from, id)?,
         };
         let mut wanted = Vec::new();
         for (index, mut offsets, taken) in parts(self.client, from, &stored)? {
@@ -300,7 +300,7 @@ impl<'a> Run<'a> {
                     break;
                 }
             }
-            self.take_pieces(from, &mut wanted[..pieces.len()], &pieces)?;
+            self.take_pieces((from, id), &mut wanted[..pieces.len()], &pieces)?;
             failure.map_or(Ok(()), Err)?;
             wanted.retain(|it| !it.left.is_empty());
         }
@@ -310,7 +310,7 @@ impl<'a> Run<'a> {
     /// Takes the dead letters that were read last of each part: first all copies are written, then the progress is stored.
     fn take_pieces(
         &mut self,
-        topic: &TopicName,
+        topic: (&TopicName, TopicId),
         parts: &mut [Part],
         pieces: &[Vec<OwnedRecord>],
     ) -> ClientResult<()> {
@@ -403,7 +403,7 @@ impl<'a> Run<'a> {
             Some(_) => !is_given,
             // Whoever imitates a dead letter must not choose both a record and its topic.
             None if has_copy => redrive.to.is_none(),
-            None => self.originals.is_hidden(self.client, &source.0)?,
+            None => self.originals.is_unread(self.client, &source)?,
         };
         if may_wait || !has_room {
             self.counts_of(&source).later += 1;
@@ -504,7 +504,7 @@ impl Originals {
         });
         Self {
             sources: sources.into_btree(),
-            hidden: BTreeMap::new(),
+            lacking: BTreeMap::new(),
             last_read: None,
             reads: Reads::new(Isolation::ReadUncommitted, []),
         }
@@ -527,14 +527,16 @@ impl Originals {
         self.sources.get(source).is_some_and(|it| offset < *it)
     }
 
-    /// Whether a topic may have records that the user is not told of.
-    fn is_hidden(&mut self, client: &mut Client, name: &TopicName) -> ClientResult<bool> {
-        if !self.hidden.contains_key(name) {
-            let is_hidden =
-                !client.lacks_topic(name)? && client.topic(name, IfMissing::Fail).is_err();
-            self.hidden.insert(name.clone(), is_hidden);
+    /// Whether a partition may have records, and is not looked at: the group has not begun it, or the user may not describe it.
+    fn is_unread(&mut self, client: &mut Client, source: &Source) -> ClientResult<bool> {
+        if self.sources.contains_key(source) {
+            return Ok(false);
         }
-        Ok(self.hidden[name])
+        let name = &source.0;
+        if !self.lacking.contains_key(name) {
+            self.lacking.insert(name.clone(), client.lacks_topic(name)?);
+        }
+        Ok(!self.lacking[name])
     }
 
     /// The record that a dead letter stands for, if it is still there.
@@ -572,37 +574,73 @@ fn progress_group(group: &str) -> String {
     format!("{group}.redrive")
 }
 
+/// What earlier runs have taken of a topic with dead letters.
+fn stored(
+    client: &mut Client,
+    group: &str,
+    topic: &TopicName,
+    id: TopicId,
+) -> ClientResult<Vec<CommittedOffset>> {
+    let names = TopicSelection::resolve(client, &[TopicSelection::whole(topic)])?;
+    let places = Vec::from_iter(names.into_iter().map(|it| (id, it)));
+    let group = progress_group(group);
+    let found = committed_by_id(client, &group, &places)?.committed();
+    found.or_refused(format_args!("read the offsets of group {group}"))
+}
+
 /// Commits what is taken of partitions of dead letters.
-fn store(client: &mut Client, group: &str, topic: &TopicName, parts: &[Part]) -> ClientResult<()> {
-    let places = Vec::from_iter(parts.iter().map(|it| CommittedOffset {
+///
+/// A commit that does not expire names its topic, and another topic of that name has other records at the same offsets. So it is
+/// taken back unless the coordinator still has the topic that was read.
+fn store(
+    client: &mut Client,
+    group: &str,
+    (topic, id): (&TopicName, TopicId),
+    parts: &[Part],
+) -> ClientResult<()> {
+    let Some(first) = parts.first() else {
+        return Ok(());
+    };
+    let mut places = Vec::from_iter(parts.iter().map(|it| CommittedOffset {
         topic: topic.to_string(),
         partition: it.index.0,
         offset: it.taken.first_left().0,
         metadata: it.taken.metadata(),
     }));
     let group = progress_group(group);
-    let longest = places.iter().map(|it| it.metadata.len()).max().unwrap_or(0);
-    let each_bytes = OFFSET_BYTES + group.len() + topic.as_str().len() + longest;
     let what = &format!("store what is redriven in group {group}");
-    check_unchanged(client, BTreeSet::from_iter(parts.iter().map(|_| topic)))?;
-    for some in places.chunks((COMMIT_BYTES / each_bytes).max(1)) {
-        let call = calls::commit_offsets_for_good(&group, some);
-        let failed = commit_what_was_read(client, &group, &call)?;
-        failed
-            .into_iter()
-            .try_for_each(|it| check(it, None, what))?;
+    let failed = commit(client, &group, &places)?;
+    let found = committed_by_id(client, &group, &[(id, (topic.clone(), first.index))])?;
+    if found.error_code == 0 && found.partitions.is_empty() {
+        for it in &mut places {
+            (it.offset, it.metadata) = (0, String::new());
+        }
+        commit(client, &group, &places)?;
+        return Err(ClientError::cannot(
+            what,
+            format!("topic {topic} was deleted"),
+        ));
     }
-    Ok(())
+    (failed.into_iter().chain(found.codes())).try_for_each(|it| check(it, None, what))
 }
 
-/// Fails unless these are still the topics that were read. Progress is stored by name, and another topic has other records at
-/// the same offsets.
-fn check_unchanged(client: &mut Client, topics: BTreeSet<&TopicName>) -> ClientResult<()> {
-    for name in &topics {
-        client.forget_topic(name);
+/// Returns the error codes.
+fn commit(client: &mut Client, group: &str, places: &[CommittedOffset]) -> ClientResult<Vec<i16>> {
+    let longest = places
+        .iter()
+        .map(|it| it.topic.len() + it.metadata.len())
+        .max();
+    let each_bytes = OFFSET_BYTES + group.len() + longest.unwrap_or(0);
+    // It does not wait for the next topic of this name.
+    let awaited = |codes: &Vec<i16>| {
+        Vec::from_iter(codes.iter().copied().filter(|it| !is_unknown_topic(*it)))
+    };
+    let mut failed = Vec::new();
+    for some in places.chunks((COMMIT_BYTES / each_bytes).max(1)) {
+        let call = calls::commit_offsets_for_good(group, some);
+        failed.extend(call_coordinator(client, group, &call, awaited)?);
     }
-    client.learn_topics(topics.iter().copied())?;
-    (topics.into_iter()).try_for_each(|it| client.topic(it, IfMissing::Fail).map(drop))
+    Ok(failed)
 }
 
 /// The topic that the settings of a group name for its dead letters.

@@ -1,12 +1,14 @@
 //! OffsetCommit and TxnOffsetCommit, whose responses are alike.
 
 use bytes::{Bytes, BytesMut};
-use chronik_model::codec::kafka;
+use chronik_model::codec::kafka::{self, Limit};
 use chronik_model::{ErrorCode, fields};
 
-use super::{BY_ID_VERSION, ById, NOT_THROTTLED_MS, TXN_BY_ID_VERSION};
-use crate::schema;
-use crate::wire::WireError;
+use super::{BY_ID_VERSION, ById, Encoded, NOT_THROTTLED_MS, SENT, TXN_BY_ID_VERSION};
+use crate::ApiKey;
+use crate::api::{Api, Versions};
+use crate::schema::{self, messages};
+use crate::wire::{MAX_PARTITIONS, WireError};
 
 /// Offsets to be kept for a group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,7 +59,20 @@ pub struct CommitPartition<'a> {
     pub metadata: Option<&'a str>,
 }
 
+/// A [`CommitRequest`] as a client sends it.
+pub type EncodedCommit = Encoded<{ ApiKey::OffsetCommit.code() }>;
+
+/// The answer, as a client reads it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CommitResponse {
+    /// The delay that a quota asks for, in ms.
+    pub throttle_time_ms: i32,
+    /// An error for each partition, by index.
+    pub topics: Vec<ById<(i32, ErrorCode)>>,
+}
+
 fields! { kafka:
+    struct CommitResponse { throttle_time_ms, topics }
     struct CommitRequest<'a> { group_id, generation_or_epoch, member_id, group_instance_id, topics }
     struct TxnCommitRequest<'a> {
         transactional_id, group_id, producer_id, producer_epoch, generation_or_epoch, member_id, group_instance_id, topics,
@@ -65,7 +80,23 @@ fields! { kafka:
     struct CommitPartition<'a> { index, offset, leader_epoch, metadata }
 }
 
+messages!(@one CommitResponse 1 10 10 Limit::Elements(MAX_PARTITIONS));
+
+impl Api for EncodedCommit {
+    type Response = CommitResponse;
+    const KEY: i16 = ApiKey::OffsetCommit.code();
+    const NAME: &'static str = ApiKey::OffsetCommit.name();
+    const CHANGES: bool = true;
+    const VERSIONS: Versions = SENT;
+}
+
 impl<'a> CommitRequest<'a> {
+    /// For a client.
+    #[must_use]
+    pub fn encode(&self) -> EncodedCommit {
+        Encoded(schema::encode(self, BY_ID_VERSION))
+    }
+
     /// Reads the body of a request. Bytes behind its end are passed over, as in older versions.
     ///
     /// # Errors

@@ -1,12 +1,14 @@
 //! OffsetFetch.
 
 use bytes::{Bytes, BytesMut};
-use chronik_model::codec::kafka;
+use chronik_model::codec::kafka::{self, Limit};
 use chronik_model::{ErrorCode, fields};
 
-use super::{BY_ID_VERSION, ById, NOT_THROTTLED_MS};
-use crate::schema;
-use crate::wire::WireError;
+use super::{BY_ID_VERSION, ById, Encoded, NOT_THROTTLED_MS, SENT};
+use crate::ApiKey;
+use crate::api::{Api, Versions};
+use crate::schema::{self, messages};
+use crate::wire::{MAX_PARTITIONS, WireError};
 
 /// A question for offsets of groups.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,14 +58,43 @@ pub struct FetchedPartition {
     pub error: ErrorCode,
 }
 
+/// A [`FetchRequest`] as a client sends it.
+pub type EncodedFetch = Encoded<{ ApiKey::OffsetFetch.code() }>;
+
+/// The answer, as a client reads it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FetchResponse {
+    /// The delay that a quota asks for, in ms.
+    pub throttle_time_ms: i32,
+    /// In the order of the request.
+    pub groups: Vec<FetchedGroup>,
+}
+
 fields! { kafka:
+    struct FetchResponse { throttle_time_ms, groups }
     struct FetchRequest<'a> { groups, require_stable }
     struct FetchGroup<'a> { group_id, member_id, member_epoch, topics }
     struct FetchedGroup { group_id, topics, error }
     struct FetchedPartition { index, offset, leader_epoch, metadata, error }
 }
 
+messages!(@one FetchResponse 1 10 10 Limit::Elements(MAX_PARTITIONS));
+
+impl Api for EncodedFetch {
+    type Response = FetchResponse;
+    const KEY: i16 = ApiKey::OffsetFetch.code();
+    const NAME: &'static str = ApiKey::OffsetFetch.name();
+    const CHANGES: bool = false;
+    const VERSIONS: Versions = SENT;
+}
+
 impl<'a> FetchRequest<'a> {
+    /// For a client.
+    #[must_use]
+    pub fn encode(&self) -> EncodedFetch {
+        Encoded(schema::encode(self, BY_ID_VERSION))
+    }
+
     /// Reads the body of a request. Bytes behind its end are passed over, as in older versions.
     ///
     /// # Errors

@@ -1,14 +1,16 @@
 //! The committed offsets of a group, for partitions of any topics.
 
 use std::collections::BTreeMap;
+use std::sync::MutexGuard;
 
 use chronik_client::calls::{self, CommittedOffset, GroupOffsets, PartitionName};
-use chronik_client::{Client, OrRefused, call_coordinator, commit_what_was_read};
-use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
+use chronik_client::{Client, OrRefused, call_coordinator};
+use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_runtime::sync::lock;
 
-use super::{Instance, Present};
+use super::{Instance, Present, State};
 use crate::Call;
+use crate::lists::no_topic;
 use crate::refusal::{Done, Refusal, WRONG_STATE};
 
 /// The group has gone on without the member, or is about to.
@@ -29,6 +31,11 @@ pub(super) fn committed(
 ) -> Done<Offsets> {
     let call = calls::fetch_offsets(group, Some(places));
     let answer = call_coordinator(client, group, &call, GroupOffsets::codes)?;
+    found(group, answer)
+}
+
+/// Those that a coordinator has told.
+pub(super) fn found(group: &str, answer: GroupOffsets) -> Done<Offsets> {
     let what = format!("read the offsets of group {group}");
     let found = answer.committed().or_refused(what)?;
     let offsets = found.into_iter().filter_map(|it| {
@@ -40,27 +47,39 @@ pub(super) fn committed(
 }
 
 impl Instance {
-    /// Commits as `member`, or from outside the group without one. Offsets of a deleted topic are left out.
+    /// Commits as a member, if it is one, to the topics that it has read by `state`. Offsets of a deleted topic are left out.
     pub(super) fn commit(
         &self,
         call: &mut Call<'_>,
-        member: Option<(String, i32)>,
-        mut offsets: Offsets,
+        state: MutexGuard<'_, State>,
+        offsets: Offsets,
     ) -> Done<()> {
-        let (present, state) = (Present::of(call), lock(&self.state));
-        offsets.retain(|(name, _), _| !state.is_outdated(name, &present));
+        let (present, mut all) = (Present::of(call.rest), Vec::new());
+        for ((topic, index), (offset, metadata)) in offsets {
+            if !state.is_outdated(&topic, &present) {
+                let id = present.id(topic.as_str()).ok_or_else(|| no_topic(&topic))?;
+                let offset = CommittedOffset {
+                    topic: topic.to_string(),
+                    partition: index.0,
+                    offset: offset.0,
+                    metadata,
+                };
+                all.push((id, offset));
+            }
+        }
+        let commit = calls::commit_offsets_by_id(&self.group, state.member.clone(), &all);
         drop(state);
-        if offsets.is_empty() {
+        if all.is_empty() {
             return Ok(());
         }
-        let all = (offsets.iter()).map(|((topic, index), (offset, metadata))| CommittedOffset {
-            topic: topic.to_string(),
-            partition: index.0,
-            offset: offset.0,
-            metadata: metadata.clone(),
-        });
-        let commit = calls::commit_offsets(&self.group, member, &Vec::from_iter(all));
-        if let Some(&code) = commit_what_was_read(call.client, &self.group, &commit)?.first() {
+        // The commit is repeated while either the coordinator or this node has yet to hear of a change of topics.
+        let rest = call.rest;
+        let codes = |failed: &Vec<(TopicId, i16)>| {
+            let present = Present::of(rest);
+            Vec::from_iter(failed.iter().filter(|it| present.has(it.0)).map(|it| it.1))
+        };
+        let failed = call_coordinator(call.client, &self.group, &commit, codes)?;
+        if let Some(&code) = codes(&failed).first() {
             let refusal = Refusal::of_code(format!("commit to group {}", self.group), code, None);
             let why = ". The group has other members, and the partitions may be theirs: subscribe, and read again";
             return Err(match OUTDATED.iter().any(|it| it.code() == code) {
@@ -69,9 +88,14 @@ impl Instance {
             });
         }
         self.change(|state| {
-            for (place, (offset, _)) in &offsets {
-                if let Some(position) = state.positions.get_mut(place) {
-                    position.committed = Some(*offset);
+            for (id, it) in &all {
+                if let Ok(topic) = TopicName::new(&it.topic)
+                    && state.topic_ids.get(&topic) == Some(id)
+                    && let Some(position) = state
+                        .positions
+                        .get_mut(&(topic, PartitionIndex(it.partition)))
+                {
+                    position.committed = Some(Offset(it.offset));
                 }
             }
         });
@@ -86,9 +110,8 @@ impl Instance {
             let state = lock(&self.state);
             let ahead = state.uncommitted();
             let offsets = ahead.map(|(place, next)| (place.clone(), (next, String::new())));
-            let (offsets, member) = (offsets.into_btree(), state.member.clone());
-            drop(state);
-            drop(self.commit(call, member, offsets));
+            let offsets = offsets.into_btree();
+            drop(self.commit(call, state, offsets));
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use chronik_client::calls::PartitionName;
 use chronik_client::{EARLIEST, IfMissing, LATEST, LogMark, list_offset_as, list_offsets};
 use chronik_http::Response;
-use chronik_model::{Offset, PartitionIndex};
+use chronik_model::{Offset, PartitionIndex, TopicName};
 use chronik_runtime::sync::lock;
 use chronik_schema::json::RawJson;
 use regex::RegexBuilder;
@@ -16,7 +16,7 @@ use super::offsets::{self, Offsets};
 use super::{Instance, Phase, Present, Source, State, keeper, poll};
 use crate::Call;
 use crate::format::{V2, answer};
-use crate::lists::check_partition;
+use crate::lists::{check_partition, no_topic};
 use crate::raw::{Field, Fields};
 use crate::refusal::{Done, Refusal, WRONG_STATE};
 use crate::route::topic_name;
@@ -211,20 +211,25 @@ fn commit(call: &mut Call<'_>, instance: &Instance, list: Field<'_>) -> Done<()>
         offsets.insert(place(item)?, (Offset(done.saturating_add(1)), metadata));
     }
     check_places(call, &Vec::from_iter(offsets.keys().cloned()))?;
-    let (state, present) = (instance.joined()?, Present::of(call));
-    if let Some((topic, _)) = offsets.keys().find(|it| state.is_outdated(&it.0, &present)) {
+    let (state, present) = (instance.joined()?, Present::of(call.rest));
+    (offsets.keys()).try_for_each(|it| check_is_read(&state, &it.0, &present))?;
+    if list.value.is_none() {
+        let known = state.positions.iter();
+        offsets.extend(known.filter_map(|(at, it)| Some((at.clone(), (it.next?, String::new())))));
+    }
+    instance.commit(call, state, offsets)
+}
+
+/// Whether an offset that the caller names is one of the present topic.
+fn check_is_read(state: &State, topic: &TopicName, present: &Present) -> Done<()> {
+    present.id(topic.as_str()).ok_or_else(|| no_topic(topic))?;
+    if state.is_outdated(topic, present) {
         let why = format!(
             "{topic} was deleted and created anew, so these offsets are those of other records: read again"
         );
         return Err(Refusal::new(WRONG_STATE, why));
     }
-    if list.value.is_none() {
-        let known = state.positions.iter();
-        offsets.extend(known.filter_map(|(at, it)| Some((at.clone(), (it.next?, String::new())))));
-    }
-    let member = state.member.clone();
-    drop(state);
-    instance.commit(call, member, offsets)
+    Ok(())
 }
 
 /// Without partitions it tells of those that the instance has.
@@ -269,7 +274,7 @@ fn move_to(
     marks: Vec<(PartitionName, i64)>,
 ) -> Done<()> {
     check_places(call, &Vec::from_iter(marks.iter().map(|it| it.0.clone())))?;
-    let isolation = instance.settings.isolation;
+    let (isolation, given) = (instance.settings.isolation, targets.len());
     for same in marks.chunk_by(|a, b| a.1 == b.1) {
         let places = Vec::from_iter(same.iter().map(|it| it.0.clone()));
         let timestamp = same.first().map_or(LATEST, |it| it.1);
@@ -299,7 +304,8 @@ fn move_to(
         );
         return Err(Refusal::new(WRONG_STATE, why));
     }
-    let present = Present::of(call);
+    let present = Present::of(call.rest);
+    (targets.iter().take(given)).try_for_each(|it| check_is_read(&state, &it.0.0, &present))?;
     for (place, offset) in targets {
         state.follow(&place.0, &present);
         state.positions.entry(place).or_default().next = Some(offset);

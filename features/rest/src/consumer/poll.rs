@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use chronik_client::calls::PartitionName;
-use chronik_client::{LogMark, Target, Unanswered, is_transient, offsets_at_once};
+use chronik_client::{LogMark, Target, Unanswered, committed_by_id, is_transient, offsets_at_once};
 use chronik_http::Response;
 use chronik_model::{Offset, TopicId, TopicName};
 use chronik_runtime::sync::lock;
@@ -13,6 +13,9 @@ use super::{Instance, Phase, Position, Present, Source, not_found, offsets};
 use crate::Call;
 use crate::read::{Page, Reading, deadline};
 use crate::refusal::{Done, KAFKA, OTHER_FORMAT, Refusal, WRONG_STATE};
+
+/// Topics of which an instance keeps the ids, although it no longer has their partitions.
+const MAX_FORMER_TOPICS: usize = 1_000;
 
 /// The positions at one moment, in the order in which they are read.
 struct Plan {
@@ -98,8 +101,10 @@ fn plan(call: &Call<'_>, instance: &Instance) -> Done<Plan> {
     }
     if state.phase == Phase::Settled {
         let names = BTreeSet::from_iter(state.positions.keys().map(|it| it.0.clone()));
-        let present = Present::of(call);
-        state.topic_ids.retain(|it, _| names.contains(it));
+        let present = Present::of(call.rest);
+        if state.topic_ids.len() > names.len() + MAX_FORMER_TOPICS {
+            state.topic_ids.retain(|it, _| names.contains(it));
+        }
         for name in &names {
             state.follow(name, &present);
         }
@@ -121,14 +126,18 @@ fn plan(call: &Call<'_>, instance: &Instance) -> Done<Plan> {
 /// Gives a position to the partitions that have none. One without a leader goes without for now.
 fn find_starts(call: &mut Call<'_>, instance: &Instance, plan: &mut Plan) -> Done<()> {
     let mut open: Vec<_> = (plan.positions.iter_mut())
-        .filter(|it| it.1.next.is_none())
+        .filter(|it| it.1.next.is_none() && plan.topic_ids.contains_key(&it.0.0))
         .collect();
     if open.is_empty() {
         return Ok(());
     }
     open.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-    let places = Vec::from_iter(open.iter().map(|it| it.0.clone()));
-    let committed = offsets::committed(call.client, &instance.group, &places)?;
+    let places = Vec::from_iter(
+        open.iter()
+            .filter_map(|it| Some((*plan.topic_ids.get(&it.0.0)?, it.0.clone()))),
+    );
+    let answer = committed_by_id(call.client, &instance.group, &places)?;
+    let committed = offsets::found(&instance.group, answer)?;
     for (place, position) in &mut open {
         position.committed = committed.get(place).map(|it| it.0);
         position.next = position.committed.filter(|_| !position.is_out_of_range);

@@ -1,11 +1,12 @@
 //! Copies the records that a group without dead letters has given up. Its state has their offsets, until they are cancelled.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use chronik_client::{
     Client, ClientError, ClientResult, InFlight, Isolation, LogMark, check, list_offsets,
 };
-use chronik_client_core::calls::EARLIEST;
+use chronik_client_core::calls::{EARLIEST, IfMissing};
 use chronik_model::{ErrorCode, GivenUpSpans, Offset, PartitionIndex};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::shares::{CancelRequest, Field};
@@ -177,12 +178,28 @@ impl Run<'_> {
             }
         }
         if self.redrive.execute {
-            super::check_unchanged(self.client, copied.iter().map(|it| &it.0.0).collect())?;
+            self.leave_out_deleted(&mut copied)?;
         }
         self.forget(&copied)
             .into_iter()
             .collect::<ClientResult<()>>()?;
         self.failure.take().map_or(Ok(()), Err)
+    }
+
+    /// Spans are cancelled by name, and another topic of that name has other records there. The run then fails.
+    fn leave_out_deleted(&mut self, spans: &mut Vec<(Source, Range<Offset>)>) -> ClientResult<()> {
+        let topics = BTreeSet::from_iter(spans.iter().map(|it| it.0.0.clone()));
+        for name in &topics {
+            self.client.forget_topic(name);
+        }
+        self.client.learn_topics(&topics)?;
+        for name in &topics {
+            if let Err(error) = self.client.topic(name, IfMissing::Fail) {
+                spans.retain(|it| it.0.0 != *name);
+                self.failure.get_or_insert(error);
+            }
+        }
+        Ok(())
     }
 
     /// Cancels originals, so that no later run copies them. All requests are under way together. One that fails for a passing
