@@ -61,6 +61,19 @@ def test_the_files_count_unless_a_request_has_set_a_value(cluster: Cluster):
     check_new_topic(cluster, "of-the-files-again", 3, 1)
 
 
+def test_a_dry_run_and_the_warnings_know_the_values_that_a_deletion_brings(cluster: Cluster):
+    start(cluster, {})
+    keys = ("default.replication.factor", MIN_ISR)
+    cluster.nodes[0].run("config", "set", "--broker-default", *(f"{it}=1" for it in keys))
+    cluster.nodes[0].run("topic", "create", "pair", "-r", "2")
+
+    told = json_of(cluster.bootstrap, "config", "delete", "--broker-default", *keys, "--dry-run")
+
+    assert [(it["old"], it["new"]) for it in told["keys"]] == [("1", "3"), ("1", "2")]
+    (warning,) = told["warnings"]
+    assert "pair" in warning and "no failover" in warning
+
+
 def test_the_third_broker_counts_and_no_controller_does(tmp_path):
     controller, *brokers = nodes = make_nodes(tmp_path, count=4)
     for node in nodes:

@@ -78,7 +78,8 @@ fn alter(
     }
     if target == ConfigTarget::Broker(None) {
         let defaults = ReplicationDefaults::of(context.settings, context.image);
-        defaults.alter(current, &request.changes, &mut altered);
+        let named = Vec::from_iter(request.changes.iter().map(|it| it.key.as_str()));
+        defaults.alter(current, &named, &mut altered);
     }
     let of_tiering = check_as_a_whole(context, origin, &target, &altered, teams)?;
     let sets = difference(&target, current, &altered);

@@ -104,6 +104,7 @@ pub use record::{
     MetadataRecord, PartitionRecord, decode_batch, encode_batch,
 };
 pub use replay::ReplayError;
+pub use replication_defaults::complete_replication_defaults;
 pub use request::{
     AllocateProducerIds, AlterConfigs, ChangeOrigin, ConfigChange, ConfigOp, ConfigResource,
     ConfigScope, ConfigValidator, ControllerReply, ControllerRequest, ControllerSettings,

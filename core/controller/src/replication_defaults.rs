@@ -7,9 +7,24 @@
 use chronik_model::config::{UNSET_DEFAULTS, is_unset_default};
 use chronik_model::{Form, Level};
 
+use crate::config_validator::{controller_settings, failover_settings};
 use crate::image::{ConfigMap, MIN_INSYNC_REPLICAS, MetadataImage};
 use crate::members::Member;
-use crate::request::{ConfigChange, ControllerSettings};
+use crate::request::ControllerSettings;
+
+/// For a dry run: completes a change of the `named` settings of all brokers as a controller with this file would.
+pub fn complete_replication_defaults(
+    (file, image): (&ConfigMap, &MetadataImage),
+    named: &[&str],
+    altered: &mut ConfigMap,
+) {
+    let settings = ControllerSettings {
+        failover: image.members().map(|_| failover_settings(file)),
+        ..controller_settings(file)
+    };
+    let current = image.broker_configs(None).cloned().unwrap_or_default();
+    ReplicationDefaults::of(&settings, image).alter(&current, named, altered);
+}
 
 /// What the controller chooses the values by.
 #[derive(Debug, Clone, Copy)]
@@ -46,16 +61,10 @@ impl<'a> ReplicationDefaults<'a> {
     }
 
     /// Completes what a request has made of `current`. A key that it sets is its own, and one that it removes is chosen again.
-    pub(crate) fn alter(
-        self,
-        current: &ConfigMap,
-        changes: &[ConfigChange],
-        altered: &mut ConfigMap,
-    ) {
+    pub(crate) fn alter(self, current: &ConfigMap, named: &[&str], altered: &mut ConfigMap) {
         let is_chosen = |key: &&str| {
-            let is_named = changes.iter().any(|it| it.key == *key);
             let is_missing = !altered.contains_key(*key);
-            if is_named || (is_missing && current.contains_key(*key)) {
+            if named.contains(key) || (is_missing && current.contains_key(*key)) {
                 is_missing && self.settings.failover.is_some()
             } else {
                 is_unset_default(current, key)

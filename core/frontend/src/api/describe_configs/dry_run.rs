@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chronik_controller::{ConfigMap, ConfigResource, TopicImage};
+use chronik_controller::{ConfigMap, ConfigResource, TopicImage, complete_replication_defaults};
 use chronik_messages::{
     ClusterView, PartitionAnswer, PartitionOp, RetentionPreview, log_config, topic_settings,
 };
@@ -17,7 +17,7 @@ use chronik_model::config::{
     describe_group, describe_subscription, describe_topic,
 };
 use chronik_model::rights::Operation::DescribeConfigs;
-use chronik_model::{IntoBTree, TopicPartition};
+use chronik_model::{IntoBTree, NodeId, TopicPartition};
 use chronik_security::authorizer::Resource;
 use chronik_status::config::{Answer, DataEffect, DeletedRange, DryRun, KeyChange};
 
@@ -130,6 +130,20 @@ pub(super) fn start(context: &Context<'_>, resource: &ConfigResource, values: &V
     }
 }
 
+/// The overrides of one broker, or of all, after a change.
+pub(super) fn altered_of_broker(
+    view: &ClusterView,
+    node: Option<NodeId>,
+    values: &Values,
+) -> ConfigMap {
+    let mut after = altered(view.image.broker_configs(node).unwrap_or(NONE), values);
+    if node.is_none() {
+        let named = Vec::from_iter(values.keys().map(String::as_str));
+        complete_replication_defaults((&view.static_broker, &view.image), &named, &mut after);
+    }
+    after
+}
+
 impl<'a> Proposal<'a> {
     /// `None` for a topic that does not exist, and for a team.
     fn new(view: &'a ClusterView, resource: &'a ConfigResource, values: &Values) -> Option<Self> {
@@ -145,7 +159,14 @@ impl<'a> Proposal<'a> {
             view,
             resource,
             current,
-            altered: altered(current, values),
+            altered: match resource {
+                ConfigResource::Broker(node) => altered_of_broker(view, *node, values),
+                ConfigResource::Topic(_)
+                | ConfigResource::Group(_)
+                | ConfigResource::Subscription(_)
+                | ConfigResource::Team(_)
+                | ConfigResource::Quota(_) => altered(current, values),
+            },
         })
     }
 

@@ -1,7 +1,5 @@
 //! Which promises the settings take away, as this broker sees them: now, or after a change.
 
-use std::collections::BTreeMap;
-
 use chronik_controller::ConfigMap;
 use chronik_messages::{AUDIT_LOGGER, ClusterView, Exposure, LogLevel, without_effect};
 use chronik_model::NodeId;
@@ -14,6 +12,7 @@ use chronik_security::authorizer;
 use chronik_status::MORE_IN_FLIGHT;
 use chronik_status::config::{Answer, Caution, Draft, Resource};
 
+use super::dry_run::{altered, altered_of_broker};
 use crate::api::Context;
 use crate::api::create_acls::groups_hold;
 
@@ -131,7 +130,10 @@ fn of_staging(draft: &Draft) -> Option<Caution> {
 fn of_topic(context: &Context<'_>, name: &str, draft: &Draft) -> Option<Exposure> {
     let (view, name) = (context.view, visible(context, name)?);
     let topic = view.image.topic_by_name(name).filter(|_| !draft.is_new);
-    let own = altered(topic.map(|it| &it.configs), draft);
+    let own = altered(
+        topic.map_or(&ConfigMap::new(), |it| &it.configs),
+        &draft.values,
+    );
     let config = TopicConfig::resolve(&own, &view.layers());
     let mut exposure = Exposure::default();
     if let Some(topic) = topic.filter(|_| draft.replicas.is_none()) {
@@ -150,7 +152,7 @@ fn of_broker(context: &Context<'_>, node: Option<NodeId>, draft: &Draft) -> Opti
     {
         return None;
     }
-    let values = altered(view.image.broker_configs(node), draft);
+    let values = altered_of_broker(view, node, &draft.values);
     let layers = match node {
         Some(_) => Layers {
             dynamic_broker: &values,
@@ -173,8 +175,4 @@ fn of_broker(context: &Context<'_>, node: Option<NodeId>, draft: &Draft) -> Opti
 fn visible<'a>(context: &Context<'_>, topic: &'a str) -> Option<&'a str> {
     let resource = authorizer::Resource::topic(topic);
     context.has(DescribeConfigs, resource).then_some(topic)
-}
-
-fn altered(current: Option<&ConfigMap>, draft: &Draft) -> ConfigMap {
-    super::dry_run::altered(current.unwrap_or(&BTreeMap::new()), &draft.values)
 }
