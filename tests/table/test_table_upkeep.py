@@ -162,7 +162,9 @@ def test_other_field_names_codecs_and_keys_survive(lake: Lake, codec: str) -> No
     assert (metadata["unknown"], metadata["snapshots"][0]["unknown"]) == ([1], 2)
 
 
+@pytest.mark.alone
 def test_ten_thousand_days_stay_within_the_memory(lake: Lake) -> None:
+    """The writer has a low priority, so beside other tests it would hardly run."""
     create_topic(lake.bootstrap, "t", config={"retention.ms": "-1", "message.timestamp.after.max.ms": str(2**63 - 1)})
     days = random.Random(1).sample(range(1, 2_000_000), 10_000)
     lake.write("t", [{"value": "v", "timestamp": it} for it in (*(day * DAY_MS for day in days), -1, 2**62)])
