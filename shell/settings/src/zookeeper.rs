@@ -10,7 +10,10 @@ use super::settings::Settings;
 /// For a server whose settings list no nodes.
 pub(super) fn warning(settings: &Settings) -> Option<String> {
     settings.text(ZOOKEEPER_CONNECT)?;
-    Some(format!("{ZOOKEEPER_IS_IGNORED}. {ZOOKEEPER_ADVICE}"))
+    Some(match settings.is_on(STANDALONE_KEY) {
+        true => ZOOKEEPER_IS_IGNORED.to_owned(),
+        false => format!("{ZOOKEEPER_IS_IGNORED}. {ZOOKEEPER_ADVICE}"),
+    })
 }
 
 /// Why such a server must not begin a data directory.

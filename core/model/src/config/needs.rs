@@ -18,11 +18,9 @@ pub fn unmet_need(name: &str, value: &str) -> Option<&'static str> {
     let base = key.map(|it| it.name).filter(|it| !it.ends_with('.'));
     Some(match base.unwrap_or(name) {
         "advertised.host.name" | "advertised.port" => {
-            "remove it, and write the address for clients as advertised.listeners=PLAINTEXT://HOST:PORT"
+            "write the address for clients as advertised.listeners=PLAINTEXT://HOST:PORT"
         }
-        "host.name" | "port" => {
-            "remove it, and write the address to listen on as listeners=PLAINTEXT://HOST:PORT"
-        }
+        "host.name" | "port" => "write the address to listen on as listeners=PLAINTEXT://HOST:PORT",
         "alter.config.policy.class.name" | "create.topic.policy.class.name" => {
             "no Java class is loaded, so give each team limits and bounds for its topics, under `teams` in a file for `chronik apply`"
         }
