@@ -57,7 +57,9 @@ def test_a_broker_for_zookeeper_starts_if_that_is_meant_or_if_it_has_data(new_br
     del broker.properties["chronik.standalone.enable"]
     broker.start()
 
-    assert len(broker.wait_for_line("WARN", "zookeeper.connect has no effect", VOTERS)) == 2
+    # Both starts have warned, and only the second with advice.
+    assert len(broker.wait_for_line("WARN", "zookeeper.connect has no effect", VOTERS)) == 1
+    assert len(broker.wait_for_line("WARN", "zookeeper.connect has no effect")) == 2
     (finding,) = findings(broker.bootstrap)
     assert "a cluster of its own" in finding and VOTERS in finding
 
