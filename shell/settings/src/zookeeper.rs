@@ -36,7 +36,9 @@ mod tests {
             let text = format!("zookeeper.connect=zk:2181 {lines}").replace(' ', "\n");
             let config = loaded(Some(("f", &text)), &[], ServerFlags::default()).unwrap();
             let warnings = config.warnings.concat();
-            assert!(warnings.contains("controller.quorum.voters"), "{lines}");
+            assert!(warnings.contains("has no effect"), "{lines}");
+            let has_advice = warnings.contains("controller.quorum.voters");
+            assert_eq!(has_advice, is_refused, "{lines}");
             assert_eq!(config.first_start_refusal.is_some(), is_refused, "{lines}");
         };
         check("", true);
