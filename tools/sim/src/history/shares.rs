@@ -14,7 +14,7 @@ pub enum ShareFact {
     Group {
         /// The group.
         group: ShareGroup,
-        /// Whether all causes of delay are in the history. The faults of a bucket are not, and neither is an overload.
+        /// Whether all causes of delay are in the history. The faults of a bucket are not, nor an overload or slow trims.
         is_timed: bool,
     },
     /// A ShareFetch or a ShareAcknowledge was sent.

@@ -44,7 +44,8 @@ impl Casting<'_> {
         let queues = self.share_groups();
         let terms = self.terms(u64::MAX);
         let is_overloaded = self.setup.overload.is_some_and(|it| it.meets_faults);
-        let is_timed = self.setup.tiering.is_none() && !is_overloaded;
+        let has_slow_trims = self.setup.pace.checkpoint_ns > 0;
+        let is_timed = self.setup.tiering.is_none() && !is_overloaded && !has_slow_trims;
         let all = queues.clone();
         let script = async move |it: &mut Client| shares::admin::run(it, &all, is_timed).await;
         let mut actors = vec![terms.play("share administrator", script)];

@@ -4,7 +4,7 @@
 //! free, must not overlap for long with one in which a fetch has waited. This holds only while no fault has an effect, and few
 //! clusters run for so long. So, with more slack, it also holds for a series of fetches that get nothing after the faults.
 //!
-//! Runs with a bucket, or with an overload beside the group, do not check it.
+//! Runs with a bucket, with an overload beside the group, or whose journal waits for slow trims, do not check it.
 
 use std::collections::{BTreeMap, VecDeque};
 
