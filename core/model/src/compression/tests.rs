@@ -265,6 +265,7 @@ fn a_large_window_is_filled_only_so_far_and_given_back() {
 
 #[test]
 fn a_frame_of_zstd_before_its_standard_is_refused() {
+    // The library's feature `legacy` would read it, and ignore the limit of the window.
     // Version 0.7: a header, a raw block with "a", and the end.
     let legacy = hex("27b52ffd 00 00 400001 61 c00000");
     let current = compress(Codec::Zstd, None, b"b").unwrap();

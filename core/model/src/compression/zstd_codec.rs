@@ -65,10 +65,6 @@ impl<'a> ZstdFrames<'a> {
         let mut room = OutBuffer::around(piece.room(PIECE_BYTES.min(most.saturating_add(1))));
         while room.pos() < room.capacity() && (self.is_open || !self.at_end()) {
             let before = (self.input.pos(), room.pos());
-            let is_start = before.0 == 0 || !self.is_open;
-            if is_start && self.input.src.get(before.0..).is_some_and(is_legacy) {
-                return Err("the frame is of a zstd before version 0.8".into());
-            }
             match self.decoder.0.decompress_stream(&mut room, &mut self.input) {
                 Ok(hint) => self.is_open = hint != 0,
                 Err(WINDOW_TOO_LARGE) if self.left_of_wide.is_none() => {
@@ -110,14 +106,6 @@ impl<'a> ZstdFrames<'a> {
             .map(drop)
             .map_err(|code| zstd_safe::get_error_name(code).into())
     }
-}
-
-/// Whether a frame has one of the formats before RFC 8878. The library has decoders for them, which ignore the limit of the window.
-const fn is_legacy(frame: &[u8]) -> bool {
-    matches!(
-        frame,
-        [0x1e..=0x27, 0xb5, 0x2f, 0xfd, ..] | [0xfd, 0x2f, 0xb5, 0x1e, ..]
-    )
 }
 
 /// Windows up to 32 MiB are what every level but the last two asks for.
