@@ -107,7 +107,9 @@ def own_requests(topic_id: bytes) -> list[tuple[int, bytes, bytes | None]]:
     text, number, partition = wire.string, lambda it: struct.pack(">i", it), topic_id + bytes(4)
     shares = lambda group: number(1) + text(group) + number(1) + partition + bytes(8) + number(9)
     cancel = lambda group: text(group) + text("pay.t") + number(0) + struct.pack(">qq", 0, 1)
-    change = lambda group: text(group) + text("pay.t") + number(0) + b"\2" + number(1) + struct.pack(">qq", 0, 1)
+    change = lambda group: (
+        text(group) + text("pay.t") + topic_id + number(0) + b"\2" + number(1) + struct.pack(">qq", 0, 1)
+    )
     return [
         (10005, json.dumps({"topic_id": list(topic_id), "setting": "chronik.schema.decode"}).encode(), b""),
         (10006, b"\0" + text("pay.t"), TOPIC),

@@ -4,6 +4,7 @@ import json
 import subprocess
 import threading
 import time
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import pytest
@@ -34,19 +35,24 @@ def fill(at: str, word: str) -> None:
     output_of(at, "produce", "t", *(f"{word}-{it}" for it in range(30)))
 
 
-def replace_after(meter: Meter, api_key: int) -> None:
-    """The first response of this API is held back until a new topic has the name `t`."""
-    keys = {api_key}
+def hold(meter: Meter, api_keys: Sequence[int], meanwhile: Callable[[], object]) -> None:
+    """Waits for a response of each of these APIs in turn, and holds the last one back until `meanwhile` has ended."""
+    awaited = list(api_keys)
 
-    def replace(_broker: Broker, key: int) -> bool:
-        if key in keys:
-            keys.clear()
-            delete_topic(meter.bootstrap, "t")
-            fill(meter.bootstrap, "second")
+    def look(_broker: Broker, key: int) -> bool:
+        if awaited[:1] == [key]:
+            del awaited[0]
+            if not awaited:
+                meanwhile()
         return False
 
+    meter.loses = look
+
+
+def replace_after(meter: Meter, *api_keys: int) -> None:
+    """A new topic gets the name `t`."""
     fill(meter.bootstrap, "first")
-    meter.loses = replace
+    hold(meter, api_keys, lambda: (delete_topic(meter.bootstrap, "t"), fill(meter.bootstrap, "second")))
 
 
 @pytest.mark.parametrize("words", ["consume t -b -e", "search t 7", "table export t out"])
@@ -56,16 +62,22 @@ def test_a_reader_does_not_go_on_in_another_topic_of_the_same_name(meter: Meter,
     assert done.returncode != 0 and "deleted" in done.stderr and "second" not in done.stdout, done
 
 
-def test_a_group_commits_no_position_to_another_topic_of_the_same_name(meter: Meter):
-    replace_after(meter, wire.FETCH)
+@pytest.mark.parametrize("api_keys", [[wire.FETCH], [wire.FETCH, wire.METADATA]])
+def test_a_group_commits_no_position_to_another_topic_of_the_same_name(meter: Meter, api_keys: list[int]):
+    replace_after(meter, *api_keys)
     printed = output_of(meter.bootstrap, "consume", "t", "-b", "-n", 20, "--group", "g", "-f", "value")
     assert printed.split() == [f"first-{it}" for it in range(20)]
     assert not committed(meter.bootstrap, "g")
 
 
-@pytest.mark.parametrize(("api_key", "absent_s"), [(wire.LIST_OFFSETS, 0), (wire.PRODUCE, 0), (wire.PRODUCE, 3)])
-def test_redrive_skips_no_dead_letter_of_another_topic_of_the_same_name(meter: Meter, api_key: int, absent_s: int):
-    at, keys = meter.bootstrap, {api_key}
+@pytest.mark.parametrize(
+    ("api_keys", "absent_s"),
+    [([wire.LIST_OFFSETS], 0), ([wire.PRODUCE], 0), ([wire.PRODUCE], 3), ([wire.PRODUCE, wire.OFFSET_FETCH], 0)],
+)
+def test_redrive_skips_no_dead_letter_of_another_topic_of_the_same_name(
+    meter: Meter, api_keys: list[int], absent_s: int
+):
+    at = meter.bootstrap
     redrive = ("group", "redrive", "g", "--from", "letters", "--to", "t", "--execute", "-o", "json")
 
     def write_letters(count: int) -> None:
@@ -76,43 +88,41 @@ def test_redrive_skips_no_dead_letter_of_another_topic_of_the_same_name(meter: M
             at, "produce", "letters", "--format", "json", *[json.dumps({"value": "x", "headers": headers})] * count
         )
 
-    def replace(_broker: Broker, key: int) -> bool:
-        if key in keys:
-            keys.clear()
-            delete_topic(at, "letters")
-            creation.start()
-            if not absent_s:
-                creation.join()
-        return False
+    def replace() -> None:
+        delete_topic(at, "letters")
+        creation.start()
+        if not absent_s:
+            creation.join()
 
     creation = threading.Timer(absent_s, write_letters, [3])
     create_topic(at, "t")
     write_letters(2)
     output_of(at, "group", "reset-offsets", "g", "--share", "--topic", "t", "--to-earliest", "--execute")
-    meter.loses = replace
+    hold(meter, api_keys, replace)
     assert "topic letters" in command(at, *redrive, status=1).stderr
     creation.join()
     assert [it["copies"] for it in json.loads(output_of(at, *redrive))] == [3]
 
 
-def test_redrive_copies_a_record_once_although_another_topic_is_deleted(meter: Meter):
-    at, keys, redrive = meter.bootstrap, {wire.PRODUCE}, ("group", "redrive", "g", "--to", "again", "--execute")
+def test_redrive_cancels_no_job_of_another_topic_of_the_same_name_and_goes_on_with_the_others(meter: Meter):
+    at, redrive = meter.bootstrap, ("group", "redrive", "g", "--to", "again", "--execute")
+    work = lambda topic, *more: output_of(at, "consume", topic, "--share", "--group", "g", "-f", "value", *more)
     create_topic(at, "again")
     output_of(at, "config", "set", "--group", "g", "share.auto.offset.reset=earliest", "share.delivery.count.limit=2")
     for topic in ("a", "b"):
         output_of(at, "produce", topic, topic)
-        output_of(at, "consume", topic, "--share", "--group", "g", "--acknowledge", "release", "-n", 2)
+        work(topic, "--acknowledge", "release", "-n", 2)
 
-    def delete(_broker: Broker, key: int) -> bool:
-        if key in keys:
-            keys.clear()
-            delete_topic(at, "a")
-        return False
+    def replace() -> None:
+        delete_topic(at, "a")
+        output_of(at, "produce", "a", "new")
+        output_of(at, "group", "reset-offsets", "g", "--share", "--topic", "a", "--to-earliest", "--execute")
 
-    meter.loses = delete
+    hold(meter, [wire.PRODUCE], replace)
     assert "topic a" in command(at, *redrive, status=1).stderr
     command(at, *redrive)
     assert output_of(at, "consume", "again", "-b", "-e", "-f", "value").split() == ["a", "b"]
+    assert work("a", "-n", 1).split() == ["new"]
 
 
 def test_a_producer_that_is_forgotten_leaves_no_hole_behind_a_refused_batch(meter: Meter, tmp_path: Path):

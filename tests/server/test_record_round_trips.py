@@ -313,8 +313,8 @@ def test_redrive_and_cancel_change_partitions_together(far: Far, compare: Compar
     reading = far.kcat("-C", "-t", topic, "-e")
     compare(cancelled, reading, has_records=False)
     compare(redriven, reading, *OF_LOGS, wire.PRODUCE, wire.OFFSET_COMMIT, has_records=False)
-    # The others connect, read two groups and a setting, and check the topic's id before the commit.
-    assert redriven.round_trips() <= 13
+    # The others connect, read two groups and a setting, and check the topic's id before and after the commit.
+    assert redriven.round_trips() <= 14
     output_of(at, "group", "delete", topic)
 
 

@@ -273,7 +273,8 @@ impl Client {
         matches!(block_on(self.0.topic(name, IfMissing::Fail)), Ok(Ok(it)) if self.is_another(&it))
     }
 
-    pub(crate) fn kept_id(&self, name: &TopicName) -> Option<TopicId> {
+    /// The id of the topic that the client [keeps to](Self::keep_to).
+    pub fn kept_id(&self, name: &TopicName) -> Option<TopicId> {
         self.1.get(name).copied()
     }
 

@@ -1,7 +1,7 @@
 //! The way to the coordinator of a group.
 
 use chronik_client_core::calls::{self, CoordinatorKind, GroupOffsets, PartitionName};
-use chronik_client_core::{Call, Target, is_transient, is_unknown_topic};
+use chronik_client_core::{Call, Target, is_transient};
 use chronik_model::{NodeId, TopicId};
 use chronik_protocol::messages::{ConsumerProtocolAssignment, Decodable};
 
@@ -48,10 +48,7 @@ pub fn committed_by_id(
     group: &str,
     partitions: &[(TopicId, PartitionName)],
 ) -> ClientResult<GroupOffsets> {
-    let call = calls::fetch_offsets_by_id(group, partitions).map(|mut found| {
-        found.partitions.retain(|it| !is_unknown_topic(it.0));
-        found
-    });
+    let call = calls::fetch_offsets_by_id(group, partitions);
     call_coordinator(client, group, &call, GroupOffsets::codes)
 }
 

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use bytes::{BufMut, Bytes, BytesMut};
 use chronik_client_core::calls::{self, CommittedOffset, wire_group, wire_name};
 use chronik_client_core::{Call, Target, is_transient};
-use chronik_model::{ErrorCode, IntoBTree, NodeId, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, NodeId, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::messages::join_group_request::JoinGroupRequestProtocol;
 use chronik_protocol::messages::sync_group_request::SyncGroupRequestAssignment;
 use chronik_protocol::messages::{
@@ -238,9 +238,18 @@ impl Member {
     ) -> ClientResult<BTreeMap<PartitionIndex, Offset>> {
         let named = |index: &PartitionIndex| Some((self.topics.first()?.clone(), *index));
         let partitions: Vec<_> = partitions.iter().filter_map(named).collect();
-        let call = calls::fetch_offsets(&self.group, Some(&partitions));
+        let answer = match self.topic_id(client) {
+            Some(id) => {
+                let by_id = Vec::from_iter(partitions.into_iter().map(|it| (id, it)));
+                self.ask(client, &calls::fetch_offsets_by_id(&self.group, &by_id))?
+            }
+            None => self.ask(
+                client,
+                &calls::fetch_offsets(&self.group, Some(&partitions)),
+            )?,
+        };
         let what = format!("read the offsets of group {}", self.group);
-        let found = self.ask(client, &call)?.committed().or_refused(what)?;
+        let found = answer.committed().or_refused(what)?;
         let offsets = (found.iter()).map(|it| (PartitionIndex(it.partition), Offset(it.offset)));
         Ok(offsets.into_btree())
     }
@@ -258,10 +267,27 @@ impl Member {
             offset: offset.0,
             metadata: String::new(),
         });
-        let call =
-            calls::commit_offsets(&self.group, Some(self.identity()), &Vec::from_iter(offsets));
-        let code = self.ask(client, &call)?.first().copied().unwrap_or(0);
-        self.standing("commit to", code)
+        let (offsets, member) = (Vec::from_iter(offsets), Some(self.identity()));
+        let code = match self.topic_id(client) {
+            Some(id) => {
+                let by_id = Vec::from_iter(offsets.into_iter().map(|it| (id, it)));
+                let call = calls::commit_offsets_by_id(&self.group, member, &by_id);
+                self.ask(client, &call)?.first().map(|it| it.1)
+            }
+            None => {
+                let call = calls::commit_offsets(&self.group, member, &offsets);
+                self.ask(client, &call)?.first().copied()
+            }
+        };
+        self.standing("commit to", code.unwrap_or(0))
+    }
+
+    /// That of the topic which the client keeps to, if the coordinator takes ids with offsets. Older versions of Kafka do not.
+    fn topic_id(&self, client: &mut Client) -> Option<TopicId> {
+        let id = self.topics.first().and_then(|it| client.kept_id(it));
+        let target = self.coordinator.map_or(Target::Any, Target::Broker);
+        let sample = calls::commit_offsets_by_id(&self.group, None, &[]);
+        id.filter(|_| client.serves(target, sample.request()).unwrap_or(false))
     }
 
     /// Leaves, so that others need not wait for the session to end. A failure costs them that time

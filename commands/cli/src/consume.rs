@@ -196,7 +196,7 @@ impl Consumer<'_> {
         let offsets: BTreeMap<_, _> = changed
             .map(|(index, position)| (*index, position.next))
             .into_btree();
-        // A commit names no id, so the group would skip the first records of another topic with this name.
+        // Where a commit can name no id, the group would skip the first records of another topic with this name.
         if offsets.is_empty() || self.client.is_replaced(&self.args.topic) {
             return Ok(Standing::Member);
         }

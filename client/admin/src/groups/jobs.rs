@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use chronik_client::{Client, ClientError, ClientResult, described, list_offset};
-use chronik_client_core::calls::LATEST;
+use chronik_client_core::calls::{IfMissing, LATEST};
 use chronik_model::share_change::{RecordAction, Standing};
 use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
 use chronik_protocol::own::shares::MAX_SPANS;
@@ -136,9 +136,11 @@ impl JobChange {
         };
         let names = TopicSelection::resolve(client, &[TopicSelection { topic, partitions }])?;
         let (group, topic) = (self.group.as_str(), &self.topic);
+        let topic_id = client.topic(topic, IfMissing::Fail)?.id;
         let places = Vec::from_iter(names.into_iter().map(|(_, index)| Place {
             group,
             topic,
+            topic_id,
             index,
             verb,
         }));

@@ -11,22 +11,22 @@
 
 mod given_up;
 mod letters;
+mod progress;
 mod taken;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use chronik_client::{
-    Client, ClientError, ClientResult, Isolation, KnownOffsets, LogMark, OrRefused,
-    call_coordinator, check, committed_by_id, described, offsets_at_once, parse_offset,
-    parse_partition, parse_topic,
+    Client, ClientError, ClientResult, Isolation, KnownOffsets, LogMark, described,
+    offsets_at_once, parse_offset, parse_partition, parse_topic,
 };
-use chronik_client_core::calls::{self, CommittedOffset, EARLIEST, IfMissing, LATEST};
-use chronik_client_core::is_unknown_topic;
+use chronik_client_core::calls::{CommittedOffset, EARLIEST, IfMissing, LATEST};
 use chronik_model::batch::{Header, OwnedRecord, RecordView};
-use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicId, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
+use self::progress::Progress;
 use self::taken::Taken;
 use super::reads::Reads;
 use super::{Committed, Copier, CopyOutcome, RecordCopy, Stored, TopicSelection, shared};
@@ -39,10 +39,6 @@ const TOPIC_KEY: &str = "errors.deadletterqueue.topic.name";
 const HEADER_PREFIX: &[u8] = b"__dlq.errors.";
 /// Copies are written once so many bytes of them wait.
 const PENDING_BYTES: usize = 1 << 20;
-/// Of one commit, which becomes one batch.
-const COMMIT_BYTES: usize = 512 << 10;
-/// Of the record for one offset, without its group, topic and metadata.
-const OFFSET_BYTES: usize = 64;
 
 /// What is copied where.
 #[derive(Debug, Clone)]
@@ -255,10 +251,11 @@ impl<'a> Run<'a> {
     }
 
     fn take_letters(&mut self, from: &TopicName) -> ClientResult<()> {
-        let (redrive, id) = (self.redrive, self.client.topic(from, IfMissing::Fail)?.id);
+        let redrive = self.redrive;
+        let progress = Progress::of(self.client, &redrive.group, from)?;
         let stored = match redrive.from_beginning && !redrive.execute {
             true => Vec::new(),
-            false => stored(self.client, &redrive.group, from, id)?,
+            false => progress.stored(self.client)?,
         };
         let mut wanted = Vec::new();
         for (index, mut offsets, taken) in parts(self.client, from, &stored)? {
@@ -300,7 +297,7 @@ impl<'a> Run<'a> {
                     break;
                 }
             }
-            self.take_pieces((from, id), &mut wanted[..pieces.len()], &pieces)?;
+            self.take_pieces(&progress, &mut wanted[..pieces.len()], &pieces)?;
             failure.map_or(Ok(()), Err)?;
             wanted.retain(|it| !it.left.is_empty());
         }
@@ -310,7 +307,7 @@ impl<'a> Run<'a> {
     /// Takes the dead letters that were read last of each part: first all copies are written, then the progress is stored.
     fn take_pieces(
         &mut self,
-        topic: (&TopicName, TopicId),
+        progress: &Progress,
         parts: &mut [Part],
         pieces: &[Vec<OwnedRecord>],
     ) -> ClientResult<()> {
@@ -335,7 +332,7 @@ impl<'a> Run<'a> {
             }
         }
         let stored = match redrive.execute {
-            true => store(self.client, &redrive.group, topic, parts),
+            true => progress.store(self.client, parts),
             false => Ok(()),
         };
         self.failure.take().map_or(stored, Err)
@@ -567,80 +564,6 @@ impl Originals {
         let at = records.binary_search_by_key(&offset, |it| it.view().offset);
         records.get(at.ok()?)
     }
-}
-
-/// The consumer group that keeps what was taken.
-fn progress_group(group: &str) -> String {
-    format!("{group}.redrive")
-}
-
-/// What earlier runs have taken of a topic with dead letters.
-fn stored(
-    client: &mut Client,
-    group: &str,
-    topic: &TopicName,
-    id: TopicId,
-) -> ClientResult<Vec<CommittedOffset>> {
-    let names = TopicSelection::resolve(client, &[TopicSelection::whole(topic)])?;
-    let places = Vec::from_iter(names.into_iter().map(|it| (id, it)));
-    let group = progress_group(group);
-    let found = committed_by_id(client, &group, &places)?.committed();
-    found.or_refused(format_args!("read the offsets of group {group}"))
-}
-
-/// Commits what is taken of partitions of dead letters.
-///
-/// A commit that does not expire names its topic, and another topic of that name has other records at the same offsets. So it is
-/// taken back unless the coordinator still has the topic that was read.
-fn store(
-    client: &mut Client,
-    group: &str,
-    (topic, id): (&TopicName, TopicId),
-    parts: &[Part],
-) -> ClientResult<()> {
-    let Some(first) = parts.first() else {
-        return Ok(());
-    };
-    let mut places = Vec::from_iter(parts.iter().map(|it| CommittedOffset {
-        topic: topic.to_string(),
-        partition: it.index.0,
-        offset: it.taken.first_left().0,
-        metadata: it.taken.metadata(),
-    }));
-    let group = progress_group(group);
-    let what = &format!("store what is redriven in group {group}");
-    let failed = commit(client, &group, &places)?;
-    let found = committed_by_id(client, &group, &[(id, (topic.clone(), first.index))])?;
-    if found.error_code == 0 && found.partitions.is_empty() {
-        for it in &mut places {
-            (it.offset, it.metadata) = (0, String::new());
-        }
-        commit(client, &group, &places)?;
-        return Err(ClientError::cannot(
-            what,
-            format!("topic {topic} was deleted"),
-        ));
-    }
-    (failed.into_iter().chain(found.codes())).try_for_each(|it| check(it, None, what))
-}
-
-/// Returns the error codes.
-fn commit(client: &mut Client, group: &str, places: &[CommittedOffset]) -> ClientResult<Vec<i16>> {
-    let longest = places
-        .iter()
-        .map(|it| it.topic.len() + it.metadata.len())
-        .max();
-    let each_bytes = OFFSET_BYTES + group.len() + longest.unwrap_or(0);
-    // It does not wait for the next topic of this name.
-    let awaited = |codes: &Vec<i16>| {
-        Vec::from_iter(codes.iter().copied().filter(|it| !is_unknown_topic(*it)))
-    };
-    let mut failed = Vec::new();
-    for some in places.chunks((COMMIT_BYTES / each_bytes).max(1)) {
-        let call = calls::commit_offsets_for_good(group, some);
-        failed.extend(call_coordinator(client, group, &call, awaited)?);
-    }
-    Ok(failed)
 }
 
 /// The topic that the settings of a group name for its dead letters.

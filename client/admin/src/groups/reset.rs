@@ -15,7 +15,7 @@ use chronik_client::{
 use chronik_client_core::calls::{
     self, CommittedOffset, EARLIEST, IfMissing, LATEST, PartitionName,
 };
-use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicId, TopicName};
 use serde::Serialize;
 
 use super::progress::Progress;
@@ -378,6 +378,7 @@ fn plan(
                 Place {
                     group,
                     topic,
+                    topic_id: TopicId::ZERO,
                     index,
                     verb,
                 },

@@ -6,7 +6,7 @@ use chronik_client::{Client, ClientError, ClientResult, InFlight, Isolation, lis
 use chronik_client_core::calls::EARLIEST;
 use chronik_model::batch::{OwnedRecord, RecordView};
 use chronik_model::share_change::{RecordAction, Standing, StandingSpan};
-use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, Offset, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::ApiKey;
 use chronik_protocol::own::shares::{
     CancelRequest, ChangeRequest, ChangeResponse, Field, Standings,
@@ -21,6 +21,8 @@ use super::reads::Reads;
 pub(super) struct Place<'a> {
     pub(super) group: &'a str,
     pub(super) topic: &'a TopicName,
+    /// See [`ChangeRequest::topic_id`].
+    pub(super) topic_id: TopicId,
     pub(super) index: PartitionIndex,
     /// What is done to its records, for a refusal.
     pub(super) verb: &'static str,
@@ -90,6 +92,7 @@ impl Place<'_> {
         let request = ChangeRequest {
             group: self.group.to_owned(),
             topic: self.topic.to_string(),
+            topic_id: self.topic_id,
             partition: self.index.0,
             action,
             spans: spans.to_vec(),

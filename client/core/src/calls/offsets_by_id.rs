@@ -1,6 +1,4 @@
 //! Committed offsets of topics that are named by their ids, so that a later topic of the same name is not meant.
-//!
-//! A coordinator that does not have the topic, no longer or not yet, answers `UNKNOWN_TOPIC_ID`.
 
 use std::collections::BTreeMap;
 
@@ -11,9 +9,9 @@ use chronik_protocol::offsets::{
 };
 
 use super::{CommittedOffset, GroupOffsets, PartitionName};
-use crate::TypedCall;
+use crate::{TypedCall, is_unknown_topic};
 
-/// As [`super::fetch_offsets`].
+/// As [`super::fetch_offsets`]. Topics that the coordinator does not have are left out.
 pub fn fetch_offsets_by_id(
     group: &str,
     partitions: &[(TopicId, PartitionName)],
@@ -47,12 +45,13 @@ pub fn fetch_offsets_by_id(
         });
         GroupOffsets {
             error_code,
-            partitions: partitions.collect(),
+            partitions: partitions.filter(|it| !is_unknown_topic(it.0)).collect(),
         }
     })
 }
 
-/// As [`super::commit_offsets`]. Each error code comes with its topic.
+/// As [`super::commit_offsets`]. Each error code comes with its topic. A coordinator that does not have that, no longer or not
+/// yet, answers `UNKNOWN_TOPIC_ID`.
 pub fn commit_offsets_by_id(
     group: &str,
     member: Option<(String, i32)>,

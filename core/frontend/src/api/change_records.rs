@@ -8,10 +8,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use chronik_controller::TopicImage;
 use chronik_messages::{PartitionAnswer, PartitionOp, ShareChange};
-use chronik_model::ErrorCode;
 use chronik_model::rights::Operation::Read;
 use chronik_model::share_change::RecordAction;
+use chronik_model::{ErrorCode, TopicId};
 use chronik_protocol::messages::TopicName;
 use chronik_protocol::own::shares::{
     CancelRequest, ChangeRequest, ChangeResponse, Field, Standings,
@@ -38,6 +39,7 @@ pub(super) fn handle_cancel(
     let body = ChangeRequest {
         group: body.group,
         topic: body.topic,
+        topic_id: TopicId::ZERO,
         partition: body.partition,
         action: RecordAction::CancelAll,
         spans: vec![(body.start, body.end)],
@@ -67,7 +69,10 @@ fn change(
         name: TopicName(text(body.topic)),
         partitions: vec![(body.partition, Box::new(change))],
     };
-    let op = |_: &_, change| Ok(PartitionOp::ChangeShare(change));
+    let op = |topic: &TopicImage, change| match [TopicId::ZERO, topic.id].contains(&body.topic_id) {
+        true => Ok(PartitionOp::ChangeShare(change)),
+        false => Err(ErrorCode::UnknownTopicId),
+    };
     let pick = pick!(PartitionAnswer::ChangedShare(stood) => *stood);
     ask(
         context,

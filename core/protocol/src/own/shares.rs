@@ -6,7 +6,7 @@
 pub use chronik_model::codec::field::Field;
 use chronik_model::codec::own::{self, LongList};
 use chronik_model::share_change::{ParkedSpan, RecordAction, StandingSpan};
-use chronik_model::{ErrorCode, NodeId, Offset, ShareSummary, TopicPartition, fields};
+use chronik_model::{ErrorCode, NodeId, Offset, ShareSummary, TopicId, TopicPartition, fields};
 
 /// Of a partition in the answer to DescribeShareGroupOffsets: a [`SummaryTag`], if the group has a delay, or waiting or lost
 /// records there.
@@ -146,6 +146,8 @@ pub struct ChangeRequest {
     pub group: String,
     /// The topic.
     pub topic: String,
+    /// Another topic of that name is not meant, unless this is [`TopicId::ZERO`].
+    pub topic_id: TopicId,
     /// The partition.
     pub partition: i32,
     /// What is done.
@@ -169,7 +171,7 @@ pub struct Standings {
 }
 
 fields! { own:
-    struct ChangeRequest { group, topic, partition, action, spans }
+    struct ChangeRequest { group, topic, topic_id, partition, action, spans }
     struct Standings { is_read_committed, spans with LongList, parked with LongList }
     struct Details { is_read_committed, blocked, blocking_keys, next_blocks, cancelled }
     struct WaitingBlock { start, end, cursor_ms, earliest_ms }

@@ -1,20 +1,16 @@
 //! Copies the records that a group without dead letters has given up. Its state has their offsets, until they are cancelled.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
-use chronik_client::{
-    Client, ClientError, ClientResult, InFlight, Isolation, LogMark, check, list_offsets,
-};
-use chronik_client_core::calls::{EARLIEST, IfMissing};
-use chronik_model::{ErrorCode, GivenUpSpans, Offset, PartitionIndex};
-use chronik_protocol::ApiKey;
-use chronik_protocol::own::shares::{CancelRequest, Field};
-use chronik_protocol::own::{OwnRequest, OwnResponse};
+use chronik_client::{ClientResult, Isolation, LogMark, list_offsets};
+use chronik_client_core::calls::EARLIEST;
+use chronik_model::share_change::RecordAction;
+use chronik_model::{ErrorCode, GivenUpSpans, Offset, PartitionIndex, TopicId};
 
 use super::{PENDING_BYTES, Run, Source};
 use crate::groups::reads::Reads;
 use crate::groups::shared::setting;
+use crate::groups::standings::Place;
 use crate::groups::{Committed, Stored};
 
 /// Most reads whose copies are written together.
@@ -177,90 +173,35 @@ impl Run<'_> {
                 start = end.next();
             }
         }
-        if self.redrive.execute {
-            self.leave_out_deleted(&mut copied)?;
-        }
         self.forget(&copied)
             .into_iter()
             .collect::<ClientResult<()>>()?;
         self.failure.take().map_or(Ok(()), Err)
     }
 
-    /// Spans are cancelled by name, and another topic of that name has other records there. The run then fails.
-    fn leave_out_deleted(&mut self, spans: &mut Vec<(Source, Range<Offset>)>) -> ClientResult<()> {
-        let topics = BTreeSet::from_iter(spans.iter().map(|it| it.0.0.clone()));
-        for name in &topics {
-            self.client.forget_topic(name);
-        }
-        self.client.learn_topics(&topics)?;
-        for name in &topics {
-            if let Err(error) = self.client.topic(name, IfMissing::Fail) {
-                spans.retain(|it| it.0.0 != *name);
-                self.failure.get_or_insert(error);
-            }
-        }
-        Ok(())
-    }
-
-    /// Cancels originals, so that no later run copies them. All requests are under way together. One that fails for a passing
-    /// reason is repeated alone. Without `execute` there are no results.
+    /// Cancels originals, so that no later run copies them. A topic that fails does not keep the others from it. Without `execute`
+    /// there are no results.
     fn forget(&mut self, spans: &[(Source, Range<Offset>)]) -> Vec<ClientResult<()>> {
+        let mut results = Vec::new();
         if !self.redrive.execute {
-            return Vec::new();
+            return results;
         }
-        let (group, client) = (&self.redrive.group, &mut *self.client);
-        let request = |((topic, partition), span): &(Source, Range<Offset>)| {
-            let request = CancelRequest {
-                group: group.clone(),
-                topic: topic.to_string(),
-                partition: *partition,
-                start: span.start,
-                end: span.end,
-            };
-            OwnRequest::<{ ApiKey::CancelRecords.code() }>(request.encode())
-        };
-        let names = spans
-            .iter()
-            .map(|(it, _)| (it.0.clone(), PartitionIndex(it.1)));
-        let routed = client.route(names.collect()).unwrap_or_default();
-        let calls = Vec::from_iter(
-            routed
-                .into_iter()
-                .map(|it| it.1)
-                .zip(spans.iter().map(request)),
-        );
-        let mut answers = client.call_all(&calls, InFlight::READS).into_iter();
-        let (mut results, mut is_stuck) = (Vec::new(), false);
-        for span in spans {
-            let (topic, partition) = &span.0;
-            let outcome = |answer: OwnResponse| {
-                let code = ErrorCode::decode(&answer.0).unwrap_or(ErrorCode::UnknownServerError);
-                check(
-                    code.code(),
-                    None,
-                    format!("store what is redriven of {topic} [{partition}]"),
-                )
-            };
-            let first = answers.next().map(|it| it.and_then(outcome));
-            let first = first.filter(|it| !it.as_ref().is_err_and(may_pass));
-            let ask = |client: &mut Client, leader| outcome(client.call(leader, &request(span))?);
-            let index = PartitionIndex(*partition);
-            let result = match first {
-                Some(result) => result,
-                // Patience runs out only once.
-                None if is_stuck => Err(ClientError::cannot(
-                    "store what is redriven",
-                    "a leader is missing",
-                )),
-                None => client.ask_leader(topic, index, ClientError::may_pass, ask),
-            };
-            is_stuck |= result.as_ref().is_err_and(may_pass);
-            results.push(result);
+        for same in spans.chunk_by(|a, b| a.0.0 == b.0.0) {
+            let places = Vec::from_iter(same.iter().map(|((topic, index), span)| {
+                let place = Place {
+                    group: &self.redrive.group,
+                    topic,
+                    topic_id: self.client.kept_id(topic).unwrap_or(TopicId::ZERO),
+                    index: PartitionIndex(*index),
+                    verb: "cancel the redriven",
+                };
+                (place, vec![(span.start, span.end)])
+            }));
+            match Place::change_all(self.client, RecordAction::CancelAll, &places) {
+                Ok(changed) => results.extend(changed.into_iter().map(|it| it.map(drop))),
+                Err(error) => results.extend(vec![Err(error); same.len()]),
+            }
         }
         results
     }
-}
-
-fn may_pass(error: &ClientError) -> bool {
-    error.is_transient() || error.may_pass()
 }

@@ -107,7 +107,7 @@ pub(super) fn of(cluster: &Cluster, row: &Row) -> Option<Bytes> {
         ApiKey::Registry => return Some(raw(row, &RegistryRequest::End.encode())),
         ApiKey::Remote => return Some(raw(row, &chronik_protocol::own::remote::RemoteRequest::Describe.encode())),
         ApiKey::Shares | ApiKey::ShareDetails => return Some(raw(row, &SharesRequest { node: chronik_model::NodeId(1), group: "t".into(), partitions: Vec::new(), max_ranges: 0 }.encode())),
-        ApiKey::ChangeRecords => return Some(raw(row, &ChangeRequest { group: "t".into(), topic: "t".into(), partition: 0, action: chronik_model::share_change::RecordAction::Look, spans: Vec::new() }.encode())),
+        ApiKey::ChangeRecords => return Some(raw(row, &ChangeRequest { group: "t".into(), topic: "t".into(), topic_id: chronik_model::TopicId::ZERO, partition: 0, action: chronik_model::share_change::RecordAction::Look, spans: Vec::new() }.encode())),
         ApiKey::CancelRecords => return Some(raw(row, &CancelRequest { group: "t".into(), topic: "t".into(), partition: 0, start: chronik_model::Offset(0), end: chronik_model::Offset(1) }.encode())),
         ApiKey::Table => return Some(raw(row, &chronik_protocol::own::table::TableRequest { topic: "t".into(), step: chronik_protocol::own::table::TableStep::Describe }.encode())),
         ApiKey::Traffic => return Some(raw(row, &(chronik_model::NodeId(1), chronik_protocol::own::traffic::Subject::Users).encode())),
