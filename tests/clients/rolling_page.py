@@ -16,7 +16,7 @@ REASON_CHARACTERS = 200
 INTRODUCTION = """
 Each suite also runs against three nodes during a rolling restart. A node
 [stops gracefully](../operate/cluster.md#stopping-a-node) and is down for a second. The next one stops when all replicas
-are in sync and the preferred leaders are back. A node that has taken over a classic group keeps it for 15 s, or until
+are in sync and the preferred leaders are back. A node that has taken over a consumer group keeps it for 15 s, or until
 it is empty, so that [a member that has left](../use/clients.md#limits) can expire.
 
 These runs differ from those against a single broker:

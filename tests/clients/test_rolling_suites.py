@@ -23,6 +23,8 @@ POLL_S = 0.2
 REPETITIONS = 3
 # The session timeout of the suites' members, which is 10 s, and the rebalance that follows.
 EXPIRY_S = 15.0
+# With the consumer protocol, the broker chooses that timeout.
+SESSION = dict.fromkeys(("group.consumer.session.timeout.ms", "group.consumer.min.session.timeout.ms"), "10000")
 
 
 class Rolling:
@@ -49,8 +51,8 @@ class Rolling:
     def wait_for_expiry(self, node: Node) -> None:
         """Lets a coordinator keep its groups for one session timeout.
 
-        As in Kafka, a new coordinator can load a member that has left, and gives it a whole session. With quicker moves
-        that member would stay for ever.
+        As in Kafka, a new coordinator can load a member that has left, and gives it a whole session: librdkafka does not
+        repeat a leave that gets NOT_COORDINATOR. With quicker moves that member would stay for ever.
         """
         groups, expiry = self.loaded.get(node.node_id, (set(), Deadline(0)))
         while not expiry.expired() and groups & groups_with_members(node):
@@ -80,9 +82,9 @@ class Rolling:
 
 
 def groups_with_members(node: Node) -> set[str]:
-    """The classic groups that the node coordinates, but for empty ones."""
+    """The consumer groups that the node coordinates, but for empty ones."""
     with ApiConnection(node.port, PATIENCE_S) as connection:
-        ask = lambda: connection.ask("ListGroups", typesFilter=["classic"])
+        ask = lambda: connection.ask("ListGroups", typesFilter=["classic", "consumer"])
         listed = watch("loaded groups", ask, lambda it: it["errorCode"] not in NO_COORDINATOR)
     assert listed["errorCode"] == 0, listed
     return {it["groupId"] for it in listed["groups"] if it["groupState"] != "Empty"}
@@ -100,7 +102,7 @@ def test_suite(
 ):
     suites.forget(suite, rolling_page.RESULTS)
     suites.build_or_skip(suite)
-    cluster.start(suites.BROKER_PROPERTIES)
+    cluster.start(suites.BROKER_PROPERTIES | SESSION)
     rolling, turns = Rolling(cluster), itertools.cycle(cluster.nodes)
 
     with ThreadPoolExecutor(1) as thread:
