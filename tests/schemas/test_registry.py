@@ -79,7 +79,9 @@ def test_an_answer_has_the_media_type_that_was_asked_for(start: Start):
             assert (answer.read(), answer.headers["Content-Type"]) == (b"[]", given)
 
 
+@pytest.mark.own_hardware
 def test_a_schema_of_100_mb_is_refused_on_both_ways(start: Start):
+    """With a smaller budget that is set, the Kafka port would close the connection at the frame's length."""
     registry, body = start(), b'{"schema":"' + b"x" * 100_000_000 + b'"}'
     before = memory_mib(registry.broker.pid, "VmHWM")
     with closing(registry.connect()) as connection:
