@@ -99,7 +99,11 @@ impl Consumer {
     async fn session(&mut self) -> Result<(), ErrorCode> {
         self.join().await?;
         let found = committed(&mut self.caller, self.site, (self.group, PLAIN[0])).await?;
-        if !self.offsets.contains(&found) {
+        // An offset in the gap of a failover is reported as the gap's end.
+        let (skip, last) = (self.caller.desk().ledger.skip, *self.offsets.end());
+        let is_behind_gap =
+            self.site == Site::New && found > last && (0..=last).contains(&(found - skip));
+        if !self.offsets.contains(&found) && !is_behind_gap {
             let rule = match found < *self.offsets.start() {
                 true => Rule::CommitLost,
                 false => Rule::CommitInvented,
