@@ -14,6 +14,7 @@ from support.clusters import TERM, Cluster
 from support.deadline import PATIENCE_S
 from support.harness import die_with_parent
 from support.metrics import scrape
+from support.proc import of_threads
 
 # The topic that chronik-bench takes unless it is told another.
 TOPIC = "chronik-bench"
@@ -82,9 +83,7 @@ def endure(
     command += ["--validate", "--read-along", "--csv", lines, "--json", result]
     count = max(LEAST_STRETCHES, seconds // LONGEST_STRETCH_S)
     stretches, most_looks = [], max(1, min(LOOKS, seconds // count))
-    look_at_nodes = lambda: [
-        scrape(it) | {THREADS: len([*Path(f"/proc/{it.pid}/task").iterdir()])} for it in cluster.nodes
-    ]
+    look_at_nodes = lambda: [scrape(it) | {THREADS: _threads(it.pid)} for it in cluster.nodes]
     with log.open("w") as out, subprocess.Popen(command, stdout=out, stderr=out, preexec_fn=die_with_parent) as bench:
         try:
             wait_for_records(lines)
@@ -109,6 +108,12 @@ def endure(
             bench.kill()
     assert disturb or (cluster.wait_healed(TOPIC), _metadata(look_at_nodes())) == (placed, metadata)
     return stretches, json.loads(result.read_text())["validation"]["read"]
+
+
+def _threads(pid: int) -> int:
+    """Without the four writers of the journal that a node starts once, whenever its disk is first slow."""
+    names = list(of_threads(pid, "comm").values())
+    return len(names) - sum(f"journal-{it}" in names for it in range(4))
 
 
 def _metadata(scrapes: list[dict[str, float]]) -> list[float]:

@@ -77,6 +77,8 @@ class SecureAccess(Access):
         self.admin = self._account_of(ADMIN)
         protocols = {"listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CLIENTS:SASL_SSL"}
         stage.configure(AUTHORIZER | protocols | {"sasl.enabled.mechanisms": f"{ADMIN.mechanism},{SHA_512}"})
+        # The campaign reads the metrics from another address.
+        stage.configure({"metrics.authentication.enable": "false"})
         stage.configure({"super.users": ";".join(f"User:CN=node-{node.node_id}" for node in self._nodes)})
         for node in self._nodes:
             del node.addresses["kafka"], node.peers[node.node_id]["kafka"]
