@@ -22,7 +22,9 @@ pytestmark = [pytest.mark.chronik_only, pytest.mark.alone]
 FEW, MANY = 2, (32, 64)
 ROUNDS = 3
 MOST_BYTES, MOST_CPU = 1.2, 1.5
-LARGE = "--driver native --connections 6 --batch-size 250000 -s 1000 --partitions 12"
+SINGLE = "--driver native -c 128 --partitions 12"
+PIPELINED = "--driver native --connections 24 --pipeline 64 --partitions 12"
+LARGE = "--driver native --connections 6 -s 1000 --partitions 12 --batch-size"
 
 
 class Load(NamedTuple):
@@ -34,13 +36,16 @@ class Load(NamedTuple):
 
 
 LOADS = {
-    "small requests": Load(1, 300_000, "--driver native -c 128 --partitions 12"),
-    "large batches": Load(1, 600_000, LARGE),
+    "single requests": Load(1, 300_000, SINGLE, is_full=False),
+    "small requests": Load(1, 2_000_000, PIPELINED),
+    "large batches": Load(1, 600_000, f"{LARGE} 250000"),
     "one producer": Load(1, 200_000, "-c 64 --partitions 10"),
     "replicated, one producer": Load(3, 60_000, "-c 64 --partitions 10", is_full=False),
     "replicated, few in flight": Load(3, 15_000, "--acks 1 -c 10 --partitions 3", is_full=False),
-    "replicated, small requests": Load(3, 100_000, "--driver native -c 128 --partitions 12"),
-    "replicated, large batches": Load(3, 200_000, LARGE),
+    "replicated, single requests": Load(3, 100_000, SINGLE, is_full=False),
+    "replicated, small requests": Load(3, 1_000_000, PIPELINED),
+    # These always bypass the journal. With smaller ones, each node decides that by the speed of the disk (rule J29).
+    "replicated, large batches": Load(3, 200_000, f"{LARGE} 1000000 --pipeline 4"),
 }
 
 
