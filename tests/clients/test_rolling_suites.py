@@ -51,8 +51,8 @@ class Rolling:
     def wait_for_expiry(self, node: Node) -> None:
         """Lets a coordinator keep its groups for one session timeout.
 
-        As in Kafka, a new coordinator can load a member that has left, and gives it a whole session: librdkafka does not
-        repeat a leave that gets NOT_COORDINATOR. With quicker moves that member would stay for ever.
+        As in Kafka, a new coordinator can load a member that has left, and gives it a whole session: librdkafka does
+        not repeat a leave that gets NOT_COORDINATOR. With quicker moves that member would stay for ever.
         """
         groups, expiry = self.loaded.get(node.node_id, (set(), Deadline(0)))
         while not expiry.expired() and groups & groups_with_members(node):
