@@ -11,8 +11,8 @@
 
 mod given_up;
 mod letters;
-mod progress;
 mod taken;
+mod taken_offsets;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -26,8 +26,8 @@ use chronik_model::batch::{Header, OwnedRecord, RecordView};
 use chronik_model::{ErrorCode, IntoBTree, Offset, PartitionIndex, TopicName};
 use serde::Serialize;
 
-use self::progress::Progress;
 use self::taken::Taken;
+use self::taken_offsets::TakenOffsets;
 use super::reads::Reads;
 use super::{Committed, Copier, CopyOutcome, RecordCopy, Stored, TopicSelection, shared};
 use crate::configs::{self, ConfigResource};
@@ -252,7 +252,7 @@ impl<'a> Run<'a> {
 
     fn take_letters(&mut self, from: &TopicName) -> ClientResult<()> {
         let redrive = self.redrive;
-        let progress = Progress::of(self.client, &redrive.group, from)?;
+        let progress = TakenOffsets::of(self.client, &redrive.group, from)?;
         let stored = match redrive.from_beginning && !redrive.execute {
             true => Vec::new(),
             false => progress.stored(self.client)?,
@@ -307,7 +307,7 @@ impl<'a> Run<'a> {
     /// Takes the dead letters that were read last of each part: first all copies are written, then the progress is stored.
     fn take_pieces(
         &mut self,
-        progress: &Progress,
+        progress: &TakenOffsets,
         parts: &mut [Part],
         pieces: &[Vec<OwnedRecord>],
     ) -> ClientResult<()> {

@@ -173,9 +173,9 @@ impl Run<'_> {
                 start = end.next();
             }
         }
-        self.forget(&copied)
-            .into_iter()
-            .collect::<ClientResult<()>>()?;
+        let forgotten: ClientResult<()> = self.forget(&copied).into_iter().collect();
+        let advice = ". Their copies are written, and the next run may copy them again";
+        forgotten.map_err(|it| it.advising(advice))?;
         self.failure.take().map_or(Ok(()), Err)
     }
 

@@ -5,7 +5,9 @@ use chronik_model::batch::{OwnedRecord, RecordView};
 use chronik_model::{Offset, PartitionIndex};
 use serde::Serialize;
 
-use super::{Originals, Progress, has_copy, header, letters_topic, origin, parts, read_letters};
+use super::{
+    Originals, TakenOffsets, has_copy, header, letters_topic, origin, parts, read_letters,
+};
 use crate::groups::reads::Reads;
 use crate::groups::shared;
 use crate::groups::waiting::key_text;
@@ -70,7 +72,7 @@ pub fn dead_letters(client: &mut Client, group: &str) -> ClientResult<DeadLetter
     if client.lacks_topic(&topic)? {
         return Ok(found);
     }
-    let stored = Progress::of(client, group, &topic)?.stored(client)?;
+    let stored = TakenOffsets::of(client, group, &topic)?.stored(client)?;
     let (starts, began_ms) = (shared::starts(client, group)?, now_ms());
     let patience_ms = client.timeout().as_millis() / 3;
     let is_over = |began_ms: i64| u128::from(now_ms().abs_diff(began_ms)) > patience_ms;

@@ -16,13 +16,13 @@ const COMMIT_BYTES: usize = 512 << 10;
 const OFFSET_BYTES: usize = 64;
 
 /// That of one share group, in one topic of dead letters.
-pub(super) struct Progress {
+pub(super) struct TakenOffsets {
     group: String,
     topic: TopicName,
     partitions: Vec<(TopicId, PartitionName)>,
 }
 
-impl Progress {
+impl TakenOffsets {
     pub(super) fn of(
         client: &mut Client,
         share_group: &str,
