@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
-from confluent_kafka.admin import NewPartitions
+from confluent_kafka.admin import NewPartitions, NewTopic
 
 from rest.proxies import PATIENCE_S, SMALL, Instance, Proxy, b64, media, open_port, values, write
 from support.admin import admin, create_topic, delete_topic
@@ -196,6 +196,29 @@ def test_a_member_that_has_joined_again_commits_no_offset_of_a_deleted_topic(pro
     wait_until("the instance to get the new one", PATIENCE_S, instance.partitions)
     assert instance.error("POST /offsets", done, says="created anew") == 40903
     assert values(instance.take(1)) == [10, 11, 12, 13, 14]
+
+
+@pytest.mark.parametrize(("former", "is_noticed"), [(1_000, True), (1_001, False)])
+def test_an_instance_keeps_the_ids_of_a_thousand_former_topics(
+    proxy: Proxy, bootstrap: str, topic: str, former: int, is_noticed: bool
+):
+    first, *_ = names = [f"{topic}-{it}" for it in range(former)]
+    client, instance = admin(bootstrap), proxy.consumer(topic, auto_commit_enable="false")
+    for created in client.create_topics([NewTopic(it, 1) for it in [*names, topic]]).values():
+        created.result(PATIENCE_S)
+    # The read after the one that exceeds the limit forgets them.
+    for assigned in (names, [topic], [topic]):
+        instance.get("POST /assignments", {"partitions": [place(it) for it in assigned]})
+        assert instance.poll() == []
+    delete_topic(bootstrap, first)
+    create_anew(bootstrap, first)
+    done = {"offsets": [place(first, offset=2)]}
+    if is_noticed:
+        assert instance.error("POST /offsets", done, says="created anew") == 40903
+    else:
+        instance.get("POST /offsets", done)
+    for deleted in client.delete_topics(names).values():
+        deleted.result(PATIENCE_S)
 
 
 def test_an_offset_that_is_gone_is_reset(proxy: Proxy, bootstrap: str, topic: str):

@@ -119,7 +119,8 @@ def test_redrive_cancels_no_job_of_another_topic_of_the_same_name_and_goes_on_wi
         output_of(at, "group", "reset-offsets", "g", "--share", "--topic", "a", "--to-earliest", "--execute")
 
     hold(meter, [wire.PRODUCE], replace)
-    assert "topic a" in command(at, *redrive, status=1).stderr
+    refusal = command(at, *redrive, status=1).stderr
+    assert "topic a" in refusal and "copies are written" in refusal
     command(at, *redrive)
     assert output_of(at, "consume", "again", "-b", "-e", "-f", "value").split() == ["a", "b"]
     assert work("a", "-n", 1).split() == ["new"]
