@@ -137,7 +137,7 @@ impl Brokers {
             Some((name.clone(), Target::Broker(leader)))
         });
         let routed = Vec::from_iter(routed);
-        let answers = client.call_leaders(&routed, |names| {
+        let answers = client.call_leaders(&routed, |_, names| {
             let asked = Vec::from_iter(names.iter().map(|it| (it.clone(), LeaderEpoch::NONE)));
             vec![calls::describe_offsets(
                 &asked,

@@ -123,7 +123,7 @@ impl Deletion {
         let timeout_ms = client.broker_timeout_ms();
         let starts = self.partitions.iter().map(|it| Offset(it.new_start));
         let starts: BTreeMap<_, _> = self.names.iter().zip(starts).into_btree();
-        let call = |names: &[PartitionName]| {
+        let call = |_: &Client, names: &[PartitionName]| {
             let starts = names.iter().map(|it| (it.clone(), starts[it]));
             calls::delete_records(&Vec::from_iter(starts), timeout_ms)
         };

@@ -140,7 +140,8 @@ impl AbortTarget {
             (self.topic.clone(), self.partition),
             (ProducerId(found.producer_id), epoch),
         );
-        let call = |_: &_| calls::abort_transaction(&name, producer, found.coordinator_epoch);
+        let call =
+            |_: &_, _: &_| calls::abort_transaction(&name, producer, found.coordinator_epoch);
         let (what, may_pass) = ("abort the transaction in", ClientError::nothing_was_sent);
         client.ask_leaders(slice::from_ref(&name), what, may_pass, call)?;
         Ok(())
@@ -279,7 +280,7 @@ fn read_producers(
         let some;
         (some, left) = left.split_at(alike.count().max(PARTITIONS_AT_ONCE).min(left.len()));
         for (name, mut states) in
-            client.ask_leaders(some, what, may_pass, calls::describe_producers)?
+            client.ask_leaders(some, what, may_pass, |_, it| calls::describe_producers(it))?
         {
             let seen = most.entry(name.0.clone()).or_default();
             *seen = states.len().max(*seen);

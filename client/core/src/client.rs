@@ -6,7 +6,7 @@ use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
-use chronik_model::{ErrorCode, NodeId, PartitionIndex, TopicName};
+use chronik_model::{ErrorCode, LeaderEpoch, NodeId, PartitionIndex, TopicName};
 
 use crate::calls::{self, CoordinatorKind, IfMissing, Metadata, Topic};
 use crate::{Backoff, Brokers, Call, Exchange, PendingCall, RouteError, Transport};
@@ -238,6 +238,13 @@ impl<T: Transport> KafkaClient<T> {
             .get(name)?
             .partition(index)?
             .leader
+    }
+
+    /// The leader epoch of a partition, or [`LeaderEpoch::NONE`] if it is not in memory.
+    pub fn known_epoch(&self, name: &TopicName, index: PartitionIndex) -> LeaderEpoch {
+        let routes = self.routes.borrow();
+        let known = routes.topics.get(name).and_then(|it| it.partition(index));
+        known.map_or(LeaderEpoch::NONE, |it| it.leader_epoch)
     }
 
     /// The brokers that are live now.

@@ -9,7 +9,7 @@ use chronik_client_core::{
     is_transient, is_unknown_topic,
 };
 use chronik_executor::block_on;
-use chronik_model::{NodeId, PartitionIndex, TopicId, TopicName};
+use chronik_model::{LeaderEpoch, NodeId, PartitionIndex, TopicId, TopicName};
 use chronik_protocol::api::Api;
 use chronik_status::ClusterStatus;
 
@@ -285,6 +285,11 @@ impl Client {
     /// See [`KafkaClient::known_leader`].
     pub fn known_leader(&self, name: &TopicName, index: PartitionIndex) -> Option<NodeId> {
         self.0.known_leader(name, index)
+    }
+
+    /// See [`KafkaClient::known_epoch`].
+    pub(crate) fn known_epoch(&self, name: &TopicName, index: PartitionIndex) -> LeaderEpoch {
+        self.0.known_epoch(name, index)
     }
 
     /// Whether the cluster says that a topic is not there. It does not wait for a new one.

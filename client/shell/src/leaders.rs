@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use chronik_client_core::calls::{ByPartition, PartitionName};
 use chronik_client_core::{BrokerError, Call, Target, is_transient};
+use chronik_model::ErrorCode;
 
 use crate::client::Client;
 use crate::connection::InFlight;
@@ -38,7 +39,7 @@ impl Client {
     pub fn call_leaders<T, C: Call<Answer = ByPartition<T>>>(
         &mut self,
         partitions: &[(PartitionName, Target)],
-        calls: impl Fn(&[PartitionName]) -> Vec<C>,
+        calls: impl Fn(&Self, &[PartitionName]) -> Vec<C>,
     ) -> Vec<Result<Vec<T>, Unanswered>> {
         let mut by_target: BTreeMap<&Target, Vec<usize>> = BTreeMap::new();
         for (at, (_, target)) in partitions.iter().enumerate() {
@@ -48,7 +49,11 @@ impl Client {
         for (target, places) in &by_target {
             for places in places.chunks(PARTITIONS_PER_REQUEST) {
                 let names = Vec::from_iter(places.iter().map(|at| partitions[*at].0.clone()));
-                all.extend(calls(&names).into_iter().map(|it| ((*target).clone(), it)));
+                all.extend(
+                    calls(self, &names)
+                        .into_iter()
+                        .map(|it| ((*target).clone(), it)),
+                );
                 asked.resize(all.len(), places);
             }
         }
@@ -63,6 +68,9 @@ impl Client {
                     Ok(Ok(value)) => values.push(value),
                     Ok(Err(code)) => {
                         self.note_code(target, code);
+                        if code == ErrorCode::FencedLeaderEpoch.code() {
+                            self.forget_topic(&name.0);
+                        }
                         found[at] = Err(Unanswered::Refused(code));
                     }
                     Err(error) => found[at] = Err(Unanswered::Failed(error.clone())),
@@ -79,7 +87,7 @@ impl Client {
         partitions: &[PartitionName],
         what: &str,
         may_pass: fn(&ClientError) -> bool,
-        call: impl Fn(&[PartitionName]) -> C,
+        call: impl Fn(&Self, &[PartitionName]) -> C,
     ) -> ClientResult<BTreeMap<PartitionName, T>> {
         let (mut retry, mut found) = (Retry::within(self.timeout()), BTreeMap::new());
         let mut open = partitions.to_vec();
@@ -87,7 +95,7 @@ impl Client {
         open.dedup();
         loop {
             let routed = self.route(std::mem::take(&mut open))?;
-            let answers = self.call_leaders(&routed, |names| vec![call(names)]);
+            let answers = self.call_leaders(&routed, |it, names| vec![call(it, names)]);
             let mut failure = None;
             for ((name, _), answer) in routed.into_iter().zip(answers) {
                 let describe =
@@ -125,10 +133,12 @@ impl Client {
         routed.collect()
     }
 
-    /// One of several targets has refused a partition. If its leader may have moved, that target is asked where.
+    /// One of several targets has refused a partition. If its leader may have moved, that target is asked where,
+    /// unless it knows less than this client.
     pub(crate) fn note_code(&self, target: &Target, code: i16) {
         if let Target::Broker(node) = target
             && is_transient(code)
+            && code != ErrorCode::UnknownLeaderEpoch.code()
         {
             self.note_refusal(*node);
         }

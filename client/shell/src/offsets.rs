@@ -5,7 +5,7 @@ use std::collections::btree_map::Entry;
 
 use chronik_client_core::calls::{self, ByPartition, PartitionName, ReadLimit};
 use chronik_client_core::{Call, Target};
-use chronik_model::{LeaderEpoch, Offset, PartitionIndex, TopicName};
+use chronik_model::{Offset, PartitionIndex, TopicName};
 
 use crate::args::Isolation;
 use crate::client::Client;
@@ -49,13 +49,19 @@ impl LogMark {
         }
     }
 
-    /// The call for partitions of one leader.
-    fn call(self, partitions: &[PartitionName]) -> impl Call<Answer = ByPartition<Offset>> + use<> {
+    /// The call for partitions of one leader. It names the epochs that the client knows, so a leader that still has a deleted
+    /// topic of that name refuses it.
+    fn call(
+        self,
+        client: &Client,
+        partitions: &[PartitionName],
+    ) -> impl Call<Answer = ByPartition<Offset>> + use<> {
         let limit = match self.isolation {
             Isolation::ReadCommitted => ReadLimit::LastStable,
             Isolation::ReadUncommitted => ReadLimit::HighWatermark,
         };
-        let asked = Vec::from_iter(partitions.iter().map(|it| (it.clone(), LeaderEpoch::NONE)));
+        let with_epoch = |it: &PartitionName| (it.clone(), client.known_epoch(&it.0, it.1));
+        let asked = Vec::from_iter(partitions.iter().map(with_epoch));
         calls::list_offsets(&asked, self.timestamp, limit)
     }
 }
@@ -105,9 +111,12 @@ pub fn list_offsets(
 ) -> ClientResult<BTreeMap<PartitionName, Offset>> {
     // Asking twice does no harm.
     let may_pass = |error: &ClientError| error.is_transient() || error.is_nobody();
-    client.ask_leaders(partitions, "find the offsets of", may_pass, |it| {
-        mark.call(it)
-    })
+    client.ask_leaders(
+        partitions,
+        "find the offsets of",
+        may_pass,
+        |client, names| mark.call(client, names),
+    )
 }
 
 /// The offsets of the marks in each partition, from the target that comes with it, in one round trip and without a second attempt.
@@ -117,8 +126,8 @@ pub fn offsets_at_once(
     partitions: &[(PartitionName, Target)],
     marks: &[LogMark],
 ) -> Vec<Result<Vec<Offset>, Unanswered>> {
-    client.call_leaders(partitions, |names| {
-        Vec::from_iter(marks.iter().map(|mark| mark.call(names)))
+    client.call_leaders(partitions, |client, names| {
+        Vec::from_iter(marks.iter().map(|mark| mark.call(client, names)))
     })
 }
 

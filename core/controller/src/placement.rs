@@ -183,8 +183,8 @@ pub(crate) fn check_replicas(
 /// The records of new partitions, from index `first` on, led by their first live replica. Fenced replicas miss nothing of
 /// an empty log, so they begin in the ELR if the ISR is too small for `wanted_isr`, the topic's `min.insync.replicas` (rule E1).
 ///
-/// Clients may know an earlier topic of that name, and ignore leaders of a lower epoch (librdkafka does, whatever the
-/// topic's id). The term covers topics that were deleted before snapshots kept their epoch.
+/// Their leader epoch is above that of any earlier topic of that name (rule M8). The term covers topics that were deleted
+/// before snapshots kept their epoch.
 pub(crate) fn partition_records(
     image: &MetadataImage,
     topic_id: TopicId,
@@ -194,8 +194,9 @@ pub(crate) fn partition_records(
     wanted_isr: usize,
 ) -> impl ExactSizeIterator<Item = MetadataRecord> {
     let term = LeaderEpoch(i32::try_from(image.term()).unwrap_or(i32::MAX));
+    let epoch = term.max(LeaderEpoch(image.retired_epoch.0.saturating_add(1)));
     let record = move |(partition, replicas)| {
-        let mut state = PartitionImage::new(replicas, term.max(image.retired_epoch));
+        let mut state = PartitionImage::new(replicas, epoch);
         state.is_short = is_short;
         let min_isr = state.min_isr(wanted_isr);
         state.set_isr(min_isr, |node| image.live_epoch(node).is_some());

@@ -112,7 +112,7 @@ pub enum MetadataRecord {
     },
     /// A change of users or delegation tokens, of several kinds.
     Login(LoginRecord),
-    /// New partitions begin with this leader epoch at least: a deleted topic had it, or a restored one began with it.
+    /// New partitions begin above this leader epoch: a deleted topic had it, or a restored one began with it.
     EpochRetired(LeaderEpoch),
     /// The level of `transaction.version` from here on. It may be skipped.
     TransactionVersion(TransactionVersion),

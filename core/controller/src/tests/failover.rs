@@ -449,7 +449,7 @@ fn a_lower_min_isr_empties_the_elr_unless_nobody_leads() {
 }
 
 #[test]
-fn a_topic_that_is_made_again_starts_at_its_last_epoch_with_the_live_replicas() {
+fn m8_a_topic_that_is_made_again_starts_above_its_last_epoch_with_the_live_replicas() {
     let mut bench = Bench::new();
     bench.die(&[1]);
     let last = bench.partition().leader_epoch;
@@ -459,7 +459,7 @@ fn a_topic_that_is_made_again_starts_at_its_last_epoch_with_the_live_replicas() 
         .send(ControllerRequest::DeleteTopics(DeleteTopics { topics }));
     bench.create();
     bench.tell(ControllerInput::Due);
-    assert_eq!(bench.partition().leader_epoch, last);
+    assert_eq!(bench.partition().leader_epoch.0, last.0 + 1);
     assert_eq!(bench.state(), "[2] created, isr [2, 3], elr []");
 }
 

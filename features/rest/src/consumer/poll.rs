@@ -182,6 +182,11 @@ fn reset(
         timestamp,
         isolation: instance.settings.isolation,
     };
+    // The request then names the leader epochs of the topic that this node has now.
+    call.client.forget_topic(topic);
+    if call.client.lacks_topic(topic)? {
+        return Ok(Vec::new());
+    }
     let routed = Vec::from_iter(places.iter().map(|it| (it.clone(), Target::Any)));
     let mut found = Vec::new();
     for (place, told) in places

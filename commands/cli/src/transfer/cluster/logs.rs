@@ -269,7 +269,7 @@ impl Cluster {
         epochs: &BTreeMap<PartitionName, LeaderEpoch>,
     ) -> BTreeMap<PartitionName, (LeaderEpoch, Offset)> {
         let routed = self.route_at_once(epochs.keys());
-        let told = self.client.call_leaders(&routed, |names| {
+        let told = self.client.call_leaders(&routed, |_, names| {
             let epoch = |it: &PartitionName| (it.clone(), LeaderEpoch::NONE, epochs[it]);
             vec![calls::epoch_ends(&Vec::from_iter(names.iter().map(epoch)))]
         });
