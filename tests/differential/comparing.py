@@ -102,7 +102,8 @@ def plain(value: Any, peer: Peer, api: str, name: str = "") -> Any:
         return plain(batches.describe(value), peer, api) if name == "records" else value.hex()
     if name in LEADER_EPOCHS and value >= 0 and api != "StreamsGroupDescribe":
         # The answers about share groups have 0 where there is no epoch.
-        return value if value == 0 and "Share" in api else value - peer.first_epoch
+        begun = min(max(value, peer.first_epoch), peer.new_epoch)
+        return value if value == 0 and "Share" in api else value - begun
     if isinstance(value, str):
         return "(uuid)" if name == "memberId" and KAFKA_UUID.fullmatch(value) else _plain_text(value, peer)
     return "(now)" if value is not None and abs(value - time.time() * 1_000) < NOW_WITHIN_MS else value

@@ -283,6 +283,12 @@ OTHERS = (
     ),
     Row(
         Subject.TOPICS,
+        "CreateTopics, CreatePartitions",
+        "A new partition has a higher leader epoch than any deleted topic had. In Kafka it has 0.",
+        "A consumer then notices that its offset is that of an earlier topic of the same name, and skips no record.",
+    ),
+    Row(
+        Subject.TOPICS,
         "JoinGroup",
         "A node that is not the coordinator returns the member id of the request. Kafka returns none.",
     ),

@@ -9,7 +9,7 @@ from differential.comparing import plain
 from differential.questions import Answers, Question
 from differential.scenarios import SCENARIOS
 from support import messages
-from support.exchange import AGES, OWN_MARK, AnswerOf, Peer, Step, TopicId
+from support.exchange import AGES, OWN_MARK, AnswerOf, Peer, Step, TopicId, error_codes
 
 
 def common_versions(kafka: dict[str, range], chronik: dict[str, range]) -> dict[str, range]:
@@ -51,6 +51,8 @@ def ask_scenario(
             answer = peer.exchange(request, version)
             if request.later:
                 continue
+            if request.api in ("CreateTopics", "CreatePartitions") and 0 in error_codes(answer):
+                peer.learn_epoch([it["name"] for it in request.body["topics"]])
         yield Question(scenario, request.api, version, request.about, age), answer
 
 

@@ -49,6 +49,8 @@ class LeaderEpoch:
     """Stands for the epoch that leaders of new partitions have, and some more: not every broker counts from zero."""
 
     later: int = 0
+    # That of the first partitions instead, such as the coordinators'.
+    is_first: bool = False
 
 
 @dataclass(frozen=True)
@@ -113,7 +115,8 @@ class Peer:
     def __init__(self, broker: Broker, patience_s: float | None = None, port: int | None = None):
         self.port, self.patience_s = port or broker.port, patience_s or self.patience_s
         self.served: dict[str, range] = {}
-        self.first_epoch = 0
+        # The leader epochs with which the first partitions have begun, and the newest. Deletions raise the second.
+        self.first_epoch = self.new_epoch = 0
         self.ids: dict[Uuid, str] = {}
         self.kept: dict[str, Any] = {}
         self._topic_ids: dict[str, Uuid] = {}
@@ -131,8 +134,8 @@ class Peer:
         """Waits until everything works that needs a moment after the first start."""
         self.ask("CreateTopics", topics=[{"name": SETTLING_TOPIC, "numPartitions": 1, "replicationFactor": 1}])
         self.settle()
-        (settling,) = self.ask("Metadata", topics=[{"name": SETTLING_TOPIC}])["topics"]
-        self.first_epoch = settling["partitions"][0]["leaderEpoch"]
+        self.learn_epoch([SETTLING_TOPIC])
+        self.first_epoch = self.new_epoch
         for kind in (GROUP, TRANSACTION):
             self.ask("FindCoordinator", keyType=kind, coordinatorKeys=["any"])
         assert final_code(lambda: self.ask("InitProducerId", transactionalId=None)["errorCode"], self.patience_s) == 0
@@ -202,6 +205,12 @@ class Peer:
 
             wait_until("the broker to see a change", self.patience_s, seen)
 
+    def learn_epoch(self, topics: list[str]) -> None:
+        """These topics have just got partitions."""
+        found = self.ask("Metadata", topics=[{"name": it} for it in topics], allowAutoTopicCreation=False)
+        epochs = (it["leaderEpoch"] for topic in found.get("topics", []) for it in topic["partitions"])
+        self.new_epoch = max([self.new_epoch, *epochs])
+
     def topic_id(self, topic: str) -> Uuid:
         """The id that a topic has, or had when it was last looked up."""
         (found,) = self.ask("Metadata", topics=[{"name": topic}], allowAutoTopicCreation=False)["topics"]
@@ -238,7 +247,7 @@ class Peer:
         if isinstance(value, TopicId):
             return self.topic_id(value.topic)
         if isinstance(value, LeaderEpoch):
-            return self.first_epoch + value.later
+            return (self.first_epoch if value.is_first else self.new_epoch) + value.later
         if isinstance(value, Records):
             return b"".join(map(self._resolve, value.batches))
         if isinstance(value, Batch):

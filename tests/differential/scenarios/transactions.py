@@ -286,7 +286,7 @@ def epochs() -> list[Step]:
 
 def markers() -> list[Step]:
     first, second = Writer(FIRST, "~x"), Writer(SECOND, "~other", **OTHER)
-    now = {"coordinatorEpoch": LeaderEpoch()}
+    now = {"coordinatorEpoch": LeaderEpoch(is_first=True)}
     of_second = lambda about, writer: replace(writer.marker(about, TOPIC, 1, transactionVersion=2, **now), since=2)
     return [
         CREATE,
@@ -298,7 +298,7 @@ def markers() -> list[Step]:
         first.marker("a partition that is not there", TOPIC, 9, **now),
         first.marker("an abort by an administrator", TOPIC, 0, **now),
         first.marker("the abort again", TOPIC, 0, **now),
-        first.marker("of an old coordinator", TOPIC, 0, coordinatorEpoch=LeaderEpoch(-1)),
+        first.marker("of an old coordinator", TOPIC, 0, coordinatorEpoch=LeaderEpoch(-1, is_first=True)),
         read_committed("after the abort", TOPIC),
         second.init("another id"),
         *second.write("of the second protocol", TOPIC, partition=1),

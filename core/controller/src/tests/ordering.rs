@@ -85,7 +85,7 @@ fn requests_in_flight_see_each_other() {
             "\"a_b\" 1 partitions, 1 replicas",
         ]
     );
-    assert_eq!(node.describe(), "a_b [0]@1 {}");
+    assert_eq!(node.describe(), "a_b [0]@2 {}");
 }
 
 #[test]
