@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import re
 import shutil
 import statistics
 import subprocess
@@ -338,7 +339,7 @@ def test_the_command_and_the_doctor_name_the_partitions_that_depend_on_a_rack(cl
     said = command(one.bootstrap, "cluster", "remove", 3, status=0).stderr
     wait_retired(cluster.node(3))
     for it in (said, findings(one, "racks")):
-        assert "would leave t-0 with fewer" in it and "lax" not in it
+        assert re.findall(r"would leave (.+?) with fewer", it) == ["t-0"]
 
 
 @pytest.mark.root
